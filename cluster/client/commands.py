@@ -47,6 +47,7 @@ _START_CAUSES = {
     "executable file not found": "NotFound",
     "no such file or directory": "NotFound",
     "permission denied": "PermissionDenied",
+    "exec format error": "InvalidProgram",
     "unable to find user": "UnknownUser",
 }
 """OCI runtimes report these failures only as text."""
@@ -255,6 +256,8 @@ class _NodeCommand:
                 await self._exchange(Request(self.command_id, closes_stdin=True))
 
     async def resize(self, columns: int, rows: int) -> None:
+        if not self._spec.has_terminal:
+            raise ValueError("the command has no terminal: start it with tty=True")
         await self._exchange(Request(self.command_id, columns=columns, rows=rows))
 
     async def renew_lease(self) -> None:
@@ -330,7 +333,8 @@ class _NodeCommand:
 
 def _start_error(message: str) -> ApiError:
     """Return the error of `kubectl exec`, with a cause for `ApiError.has_cause`."""
-    error = status.internal_error(f"failed to exec in container: {message}")
+    text = f"failed to exec in container: {message}"
+    error = status.failure(500, "InternalError", text, {"causes": [{"message": text}]})
     for words, reason in _START_CAUSES.items():
         if words in message.lower():
             error.status["details"]["causes"][0]["reason"] = reason

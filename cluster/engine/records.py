@@ -26,7 +26,7 @@ COPIED = "copied"
 """An empty file, which is created after an image has been copied to the bundle's root."""
 UNKNOWN_EXIT_CODE = 137
 SHUTDOWN = "shutdown"
-"""This file marks a container that its node's shutdown has killed without a grace period."""
+"""This file marks a container of `Cluster.run` that its node's shutdown has stopped."""
 UNKNOWN = "ContainerStatusUnknown"
 
 

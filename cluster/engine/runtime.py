@@ -459,6 +459,7 @@ class ProcessRuntime:
             "shares_host_kernel": executor.shares_host_kernel,
             "copies_root": self._copies_roots or (image is not None and not image.is_mountable),
             "grace_s": sandbox.grace_s,
+            "is_sandbox": sandbox.annotations.get(declared_features.STRICT_ANNOTATION) == "true",
             "is_pause": spec.name == HOLDER,
             "log_size_bytes_max": self._log_limits[0],
             "log_files_max": self._log_limits[1],

@@ -29,7 +29,7 @@ def annotate(
         raise ValueError(f"unknown owner {owner!r}: use 'task', 'actor', 'job', 'auto' or None")
     result = {}
     if lifetime_s is not None:
-        if not 0 < lifetime_s < math.inf:
+        if isinstance(lifetime_s, str) or not 0 < lifetime_s < math.inf:
             raise ValueError(f"lifetime_s must be a positive number or None, found {lifetime_s}")
         result[lifetimes.DELETE_AT] = meta.format_time(math.ceil(time.time() + lifetime_s))
     if owner:

@@ -108,7 +108,13 @@ class AsyncPod:
         options = Options(is_interactive=True, size=size)
         runner = await self._runner()
         async with self._session.enter(partial(runner.start, spec=spec, options=options)) as remote:
-            yield AsyncProcess(runner, remote, spec)
+            yield AsyncProcess(
+                self._session,
+                remote,
+                list(spec.arguments),
+                timeout_s,
+                explain=runner.explaining_errors,
+            )
 
     async def read_file(
         self,

@@ -16,6 +16,7 @@ from cluster.handle import causes, fates, pod_specs, start_events
 from cluster.handle.pod_tracking import TrackedPod
 from cluster.handle.session import until_reachable
 from cluster.machinery import lifetimes, meta
+from cluster.machinery.declared_features import VOLUME_PREFIX
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -99,7 +100,7 @@ async def check_claims(client: Client, manifest: Object, namespace: str) -> None
     """Raise RuntimeError for a missing claim in `mounts`, for which the scheduler would wait."""
     for volume in manifest["spec"].get("volumes") or ():
         name = (volume.get("persistentVolumeClaim") or {}).get("claimName")
-        if not name or not volume.get("name", "").startswith(pod_specs.VOLUME_PREFIX):
+        if not name or not volume.get("name", "").startswith(VOLUME_PREFIX):
             continue
         if await client.find("persistentvolumeclaims", name, namespace) is None:
             raise RuntimeError(f"the claim {namespace}/{name} does not exist: apply it first")

@@ -8,13 +8,13 @@ from typing import Any
 
 from cluster.handle import causes, diagnostics
 from cluster.handle.mounts import Mount
-from cluster.machinery import declared_features, lifetimes, meta
+from cluster.machinery import declared_features, lifetimes, meta, quantity
+from cluster.machinery.declared_features import VOLUME_PREFIX
 from cluster.machinery.meta import Object
 from cluster.machinery.patch import merge_patch
 
 Command = str | Sequence[str]
 CONTAINER = "main"
-VOLUME_PREFIX = "raykube-mount-"
 _START_ERRORS = (
     "ContainerCannotRun", "CreateContainerConfigError", "CreateContainerError", "ErrImageNeverPull",
     "ErrImagePull", "ImagePullBackOff", "InvalidImageName", "RunContainerError", "StartError",
@@ -42,6 +42,7 @@ def container(
     memory: int | str | None,
     gpus: int,
 ) -> Object:
+    _check_amounts(cpu, memory)
     limits = {"memory": memory, "nvidia.com/gpu": gpus}
     return {
         "name": CONTAINER,
@@ -54,6 +55,18 @@ def container(
             "limits": {name: str(amount) for name, amount in limits.items() if amount},
         },
     }
+
+
+def _check_amounts(cpu: float | str | None, memory: int | str | None) -> None:
+    for name, amount, example in (("cpu", cpu, "0.5"), ("memory", memory, '"64Mi"')):
+        try:
+            quantity.parse(str(amount or 0))
+        except quantity.QuantityError:
+            raise ValueError(
+                f"expected a value such as {example} for {name}, found {amount!r}"
+            ) from None
+    if memory and quantity.value(str(memory)) < 1 << 20:
+        raise ValueError(f'memory={memory!r} is less than 1 MiB: add a unit, as in "256Mi"')
 
 
 def _escape(text: str) -> str:

@@ -8,7 +8,8 @@ import io
 import math
 import subprocess
 import warnings
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import IO, Any, Protocol, TypeVar
@@ -50,8 +51,11 @@ class CompletedCommand(subprocess.CompletedProcess[bytes]):
 class OutputLimitExceeded(OSError):
     """A command was killed for its output. `stdout` and `stderr` have the part that fitted."""
 
-    stdout = b""
-    stderr = b""
+    def __init__(self, *arguments: object) -> None:
+        super().__init__(*arguments)
+        # Class attributes would hide the values from the subclass in which Ray wraps the error.
+        self.stdout = b""
+        self.stderr = b""
 
 
 class Writer(Protocol):
@@ -61,9 +65,7 @@ class Writer(Protocol):
 class BoundedBuffer(io.BytesIO):
     def __init__(self, limit_bytes: int = OUTPUT_BYTES_MAX) -> None:
         super().__init__()
-        if limit_bytes < 0:
-            raise ValueError(f"output_limit must not be negative, found {limit_bytes}")
-        self._limit_bytes = int(limit_bytes)
+        self._limit_bytes = checked_limit(limit_bytes)
 
     def write(self, data: Any) -> int:
         written = super().write(data[: self._limit_bytes - self.tell()])
@@ -113,7 +115,7 @@ class Runner:
             raise
         result = finished.result()
         output = stdout.getvalue(), stderr.getvalue()
-        _raise_if_timed_out(result, command, spec, *output)
+        _raise_if_timed_out(result, command, spec.timeout_s, *output)
         completed = CompletedCommand(command, result.code, *output)
         completed.id = finished.command_id
         completed.reason = str(result.reason)
@@ -196,10 +198,10 @@ async def _while_sending(receiving: Awaitable[None], sending: Awaitable[None]) -
 
 
 def _raise_if_timed_out(
-    result: Exit, command: pod_specs.Command, spec: Spec, *output: bytes
+    result: Exit, command: pod_specs.Command, timeout_s: float, *output: bytes
 ) -> None:
     if result.reason == Reason.TIMED_OUT:
-        raise subprocess.TimeoutExpired(command, spec.timeout_s, *output)
+        raise subprocess.TimeoutExpired(command, timeout_s, *output)
 
 
 def _warn_about_limits(result: Exit) -> None:
@@ -218,11 +220,21 @@ def _warn_about_limits(result: Exit) -> None:
 class AsyncProcess:
     """The asynchronous form of `Process`."""
 
-    def __init__(self, runner: Runner, command: commands.Command, spec: Spec) -> None:
-        self._runner = runner
-        self._command = command
-        self._spec = spec
-        self.id = command.command_id
+    def __init__(
+        self,
+        session: Session,
+        remote: commands.Command,
+        arguments: Sequence[str],
+        timeout_s: float | None,
+        *,
+        explain: Callable[[Client], AbstractAsyncContextManager[object]] = contextlib.nullcontext,
+    ) -> None:
+        self._session = session
+        self._command = remote
+        self._arguments = arguments
+        self._timeout_s = timeout_s or 0.0
+        self._explain = explain
+        self.id = remote.command_id
         self.reason = ""
         """After the exit, the same as in `CompletedCommand`."""
 
@@ -231,15 +243,13 @@ class AsyncProcess:
         try:
             await self._call(lambda: self._command.write(to_bytes(data)))
         except commands.StdinTimedOut:
-            raise subprocess.TimeoutExpired(self._spec.arguments, self._spec.timeout_s) from None
+            raise subprocess.TimeoutExpired(self._arguments, self._timeout_s) from None
 
     async def close_stdin(self) -> None:
         await self._call(self._command.close_stdin)
 
     async def resize(self, columns: int, rows: int) -> None:
         """Change the size of the command's terminal."""
-        if not self._spec.has_terminal:
-            raise ValueError("the command has no terminal: start it with tty=True")
         check_size(columns, rows)
         await self._call(lambda: self._command.resize(columns, rows))
 
@@ -250,7 +260,7 @@ class AsyncProcess:
         result = self._command.result()
         self.reason = str(result.reason)
         _warn_about_limits(result)
-        _raise_if_timed_out(result, list(self._spec.arguments), self._spec)
+        _raise_if_timed_out(result, self._arguments, self._timeout_s)
 
     async def wait(self) -> int:
         """Discard the remaining output, and return the exit code."""
@@ -260,10 +270,10 @@ class AsyncProcess:
 
     async def _call(self, call: Callable[[], Awaitable[T]]) -> T:
         async def explained(client: Client) -> T:
-            async with self._runner.explaining_errors(client):
+            async with self._explain(client):
                 return await call()
 
-        return await self._runner.session.call(explained)
+        return await self._session.call(explained)
 
 
 class Process(blocking.Blocking[AsyncProcess]):
@@ -282,6 +292,12 @@ class Process(blocking.Blocking[AsyncProcess]):
     @property
     def reason(self) -> str:
         return self._wrapped.reason
+
+
+def checked_limit(limit_bytes: object) -> int:
+    if not (isinstance(limit_bytes, int | float) and 0 <= limit_bytes < math.inf):
+        raise ValueError(f"output_limit must be a number of bytes, found {limit_bytes!r}")
+    return int(limit_bytes)
 
 
 def check_size(columns: int, rows: int) -> None:

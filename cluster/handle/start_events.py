@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from cluster.handle import diagnostics, pod_specs
+from cluster.handle import diagnostics
 from cluster.machinery import meta
+from cluster.machinery.declared_features import VOLUME_PREFIX
 from cluster.machinery.meta import Object
 
 _MOUNT_ATTEMPTS = _PULL_ATTEMPTS = 3
@@ -47,7 +48,7 @@ def checked_volumes(pod: Object) -> list[str]:
     return [
         volume["name"]
         for volume in pod["spec"].get("volumes") or ()
-        if volume["name"].startswith(pod_specs.VOLUME_PREFIX)
+        if volume["name"].startswith(VOLUME_PREFIX)
         and any(volume.get(source) for source in _LOCAL_SOURCES)
     ]
 

@@ -28,7 +28,7 @@ class _BoundedFile:
         self._file = file
         if limit_bytes is None:  # The data is stored a second time when it is unpacked.
             limit_bytes = shutil.disk_usage(tempfile.gettempdir()).free // 2
-        self._limit_bytes = limit_bytes
+        self._limit_bytes = process.checked_limit(limit_bytes)
 
     def write(self, data: bytes) -> int:
         if self._file.tell() + len(data) > self._limit_bytes + 1:  # The first byte is the type.
@@ -58,7 +58,8 @@ async def run(
     except ApiError as error:
         text = f"{failure}: {str(error).strip()}"
         if error.reason == Reason.NOT_RUNNING:
-            text += "; to copy a program's files after it exits, run the program with exec()"
+            text += "; only a running container has files, so keep its main command idle"
+            text += " and its commands below the memory limit"
         raise OSError(text) from error
     notes = process.tail(stderr.getvalue())
     if result.reason == Reason.TIMED_OUT:
@@ -83,6 +84,8 @@ async def upload(
     runner: Runner, source: Path, destination: str, timeout_s: float | None, *, follow_links: bool
 ) -> None:
     if not source.is_dir():
+        if destination.endswith("/"):  # The directory need not exist yet.
+            destination += source.name
         transfer = Transfer("upload", destination, source.name, source.stat().st_mode & 0o777)
         with await runner.session.offload(lambda: source.open("rb")) as file:
             await run(runner, transfer, timeout_s, stdin=file)

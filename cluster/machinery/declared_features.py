@@ -19,6 +19,8 @@ OWN = tuple(sorted((RESIZED_INIT_CONTAINERS, RESIZED_PODS, RESTARTED_PODS, WEB_S
 OFFLINE_PODS, READ_ONLY = "RaykubeOfflinePods", "RaykubeReadOnlyMounts"
 """raykube's own features, which depend on a node's runtime and host."""
 OFFLINE_ANNOTATION = "raykube.dev/offline"
+VOLUME_PREFIX = "raykube-mount-"
+"""Begins the names of the volumes from the option `mounts` of `Cluster.run`."""
 STRICT_ANNOTATION = "raykube.dev/strict-isolation"
 """With the value "true", a security setting that a node would ignore is an error."""
 

@@ -25,6 +25,8 @@ def grade(kube: raykube.Cluster, program: str) -> str:
             result = pod.exec(["busybox", "awk", "-f", "/candidate.awk", "/data/all"], timeout_s=5)
         except subprocess.TimeoutExpired:
             return "timed out"
+        except raykube.OutputLimitExceeded:
+            return "too much output"
     if result.returncode:
         return f"exit code {result.returncode}"
     return "passed" if result.stdout == b"5050\n" else "wrong answer"

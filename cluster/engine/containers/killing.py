@@ -32,9 +32,10 @@ def terminate(data_dirs: Iterable[str], grace_s: float) -> None:
     deadlines: dict[records.Process, float] = {}
     for folder in (each for data_dir in data_dirs for each in records.folders(data_dir)):
         if shim := _alive(folder):
-            own_s = (records.read_json(folder, "spec.json") or {}).get("grace_s", grace_s)
+            record = records.read_json(folder, "spec.json") or {}
+            own_s = record.get("grace_s", grace_s)
             deadlines[shim] = time.monotonic() + min(grace_s, own_s)
-            if not own_s:  # A sandbox's exit code would otherwise look like its own result.
+            if record.get("is_sandbox"):  # Its exit code would otherwise look like its own result.
                 with contextlib.suppress(OSError):
                     Path(folder, records.SHUTDOWN).touch()
             with contextlib.suppress(ProcessLookupError):

@@ -7,6 +7,7 @@ It implements the part of the OCI runtime specification that the kubelet's bundl
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import signal
 import socket
@@ -34,6 +35,8 @@ _NEW = {
 }
 """The caller is already in a new mount namespace, and `become` enters the other two last."""
 _MOUNTED, _TERMINAL, _ERROR = b"m", b"t", b"e"
+_NODE_ERROR = b"n"
+_NODE_ERRNOS = (errno.EBUSY, errno.EMFILE, errno.ENFILE, errno.ENODEV, errno.ENOMEM, errno.ENOSPC)
 _NO_TRACER = (
     b"raykube: this container cannot change users, because the host forbids ptrace: "
     b"set runAsUser, or give the node's user subordinate IDs\n"
@@ -123,14 +126,18 @@ def fork(
             os.setsid()
             child(theirs)
         except BaseException as failure:
-            theirs.send(_ERROR + str(failure).encode(errors="replace")[: _MESSAGE_BYTES_MAX - 1])
+            is_node_error = isinstance(failure, OSError) and failure.errno in _NODE_ERRNOS
+            kind = _NODE_ERROR if is_node_error else _ERROR
+            theirs.send(kind + str(failure).encode(errors="replace")[: _MESSAGE_BYTES_MAX - 1])
         finally:
             os._exit(1)
     theirs.close()
     try:
         return StartedProcess(pid, _follow(ours, partial(on_mounted, pid)))
-    except BaseException:
-        os.kill(pid, signal.SIGKILL)
+    except BaseException as error:
+        # The process exits after its report. A reaper must live until then, or leave a zombie.
+        if not isinstance(error, ProgramError):
+            os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
         raise
     finally:
@@ -149,6 +156,8 @@ def _follow(link: socket.socket, on_mounted: Callable[[], None]) -> int | None:
             link.send(_MOUNTED)
         elif message == _TERMINAL:
             (master,) = descriptors
+        elif message.startswith(_NODE_ERROR):
+            raise OSError(message[1:].decode(errors="replace"))
         else:
             raise ProgramError(message[1:].decode(errors="replace"))
 

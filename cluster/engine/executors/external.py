@@ -127,7 +127,8 @@ def _detach(
             command.append(bundle.record["id"])
             if code := subprocess.call(command, stdin=stdin, stdout=stdout, stderr=stderr):
                 cause = _last_error(log) or f"exit code {code}"
-                raise ProgramError(f"{os.path.basename(command[0])}: {cause}")
+                error_type = ProgramError if code > 0 else OSError
+                raise error_type(f"{os.path.basename(command[0])}: {cause}")
             with open(pid_file, encoding="utf-8") as file:
                 pid = int(file.read())
             return StartedProcess(pid, _receive_terminal(listener) if has_terminal else None)

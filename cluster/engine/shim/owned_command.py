@@ -89,6 +89,9 @@ class OwnedCommand:
             status = None  # Without its tracer, the command has not run on the container's files.
         code = _KILLED_CODE if status is None else _exit_code(status)
         is_clean = status is None and self._kill()
+        if status is None:  # The rest of a killed command's output does not belong in the log.
+            while self.outputs:
+                os.close(self.outputs.pop())
         ran_out_of_memory = self._ran_out_of_memory(code)
         outcome = {
             "code": code,

@@ -38,7 +38,7 @@ from cluster.kubelet.volumes.plugin import (
     RenewingPlugin,
     VolumeSpec,
 )
-from cluster.machinery import disk_faults, meta
+from cluster.machinery import declared_features, disk_faults, meta
 
 _FILE_SIZE_BYTES_MAX = 1 << 20
 
@@ -322,7 +322,11 @@ class VolumeManager:
             return Mount(root, target, read_only, spread, recursive=recursive, relabel=relabel)
         root, text = _innermost(root, text, inside)
         place = os.path.join(self._sub_paths(pod["metadata"]["uid"]), container["name"], str(index))
-        source = _part(root, text, name, place)
+        # An image's files are shared with other pods. In a sandbox, a typo must not look like an
+        # empty dataset.
+        is_sandbox_input = read_only and name.startswith(declared_features.VOLUME_PREFIX)
+        must_exist = is_sandbox_input or bool(volumes[name].get("image"))
+        source = _part(root, text, name, place, must_exist=must_exist)
         if source != place and payload.kind_of(volumes[name]) in payload.WRITTEN:
             source = sub_paths.copy(source, place)
         return Mount(source, target, read_only, recursive=recursive, relabel=relabel)
@@ -448,7 +452,7 @@ def _innermost(root: str, sub_path: str, inside: Mapping[str, str]) -> tuple[str
     return root, sub_path
 
 
-def _part(root: str, text: str, name: str, place: str) -> str:
+def _part(root: str, text: str, name: str, place: str, *, must_exist: bool) -> str:
     """Return the mount source for a subPath.
 
     As root, the validated path is first bind-mounted at `place`, so that it cannot be swapped
@@ -456,7 +460,7 @@ def _part(root: str, text: str, name: str, place: str) -> str:
     """
     try:
         path = sub_paths.resolve(root, text, name)
-        descriptor = sub_paths.open_inside(root, path)
+        descriptor = sub_paths.open_inside(root, path, make=not must_exist)
     except OSError as error:
         raise ConfigError(f"subPath {text!r} of volume {name!r}: {error.strerror}") from error
     try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import pickle
 import random
 import subprocess
 from collections.abc import Iterator
@@ -17,6 +18,7 @@ import unprivileged_runtime
 import yaml
 from command_checks import DATA, sandbox
 from patience import eventually, seconds
+from ray.exceptions import RayTaskError
 
 import raykube
 from cluster.apiserver.kubelet_client import KubeletClient, KubeletError
@@ -171,7 +173,8 @@ def test_a_failure_of_the_node_is_not_a_missing_program(pod: raykube.Pod, parts)
 def test_output_beyond_the_limit_keeps_its_beginning(pod: raykube.Pod) -> None:
     with pytest.raises(raykube.OutputLimitExceeded) as caught:
         pod.exec("echo $$; exec yes", output_limit=1000)
-    assert len(caught.value.stdout) == 1000
+    wrapped = RayTaskError("task", "", pickle.loads(pickle.dumps(caught.value)))
+    assert len(wrapped.as_instanceof_cause().stdout) == 1000
     assert not command_checks.is_running(pod, caught.value.stdout.split()[0])
 
 

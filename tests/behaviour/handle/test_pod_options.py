@@ -99,6 +99,19 @@ def test_a_misspelled_mount_fails_before_the_timeout(kube, mount: Mount, monkeyp
         kube.run(IMAGE, "true", mounts={"/data": mount}, spec=BOUND, timeout_s=seconds())
 
 
+def test_a_misspelled_sub_path_is_neither_empty_nor_created(kube, tmp_path: Path) -> None:
+    for mount in (Mount.image(IMAGE, sub_path="typo"), Mount.host_path(tmp_path, sub_path="typo")):
+        with pytest.raises(RuntimeError, match=r"subPath 'typo'.*No such file"):
+            kube.run(IMAGE, "true", mounts={"/data": mount}, spec=BOUND)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("memory", ["64MB", "64m", 256])
+def test_a_memory_limit_with_a_wrong_unit_is_refused(kube: raykube.Cluster, memory) -> None:
+    with pytest.raises(ValueError, match=r"memory.*(64|256)"):
+        kube.run(IMAGE, "true", memory=memory)
+
+
 def test_a_runtime_that_the_node_lacks_is_refused(kube: raykube.Cluster) -> None:
     kind = {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass"}
     kube.apply(kind | {"metadata": {"name": "vm"}, "handler": "absent"})

@@ -102,6 +102,16 @@ def background_output_is_logged_and_orphans_are_reaped(pod: raykube.Pod) -> None
     output_with(pod.logs, "late")
 
 
+def failed_starts_and_floods_leave_nothing(pod: raykube.Pod) -> None:
+    for _ in range(4):
+        with pytest.raises(raykube.ApiError, match="not found"):
+            pod.exec(["typo"])
+        with pytest.raises(raykube.OutputLimitExceeded):
+            pod.exec(["yes", "flood"], output_limit=10)
+    assert b"(raykube-exec) Z 1 " not in pod.exec("cat /proc/[0-9]*/stat").stdout
+    assert "flood" not in pod.logs()
+
+
 def a_terminal_has_a_size_and_signals(pod: raykube.Pod) -> None:
     script = "stty size; read line; stty size; trap 'exit 9' INT; echo got $line; read line"
     with pod.stream(script, tty=True, size=(100, 30), timeout_s=seconds()) as process:
@@ -194,6 +204,7 @@ OF_PODS = (
     *WITH_ANY_RUNTIME,
     a_daemon_without_variables_dies_with_its_stream,
     background_output_is_logged_and_orphans_are_reaped,
+    failed_starts_and_floods_leave_nothing,
     a_terminal_has_a_size_and_signals,
     root_can_run_commands_as_other_users,
     another_user_is_kept_out_or_the_caller_is_warned,
