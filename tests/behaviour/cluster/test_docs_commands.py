@@ -102,7 +102,6 @@ ELSEWHERE = {
         "raykube logs api-server-0",
         "raykube upgrade",
         "raykube store snapshot backup.db",
-        "raykube down",
         ". ~/.raykube/default/etcd.env",
         "etcdctl member list",
     ],

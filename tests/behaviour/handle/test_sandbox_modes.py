@@ -94,5 +94,8 @@ def test_only_the_documented_checks_of_inspect_fail(mode: str, hosts: Hosts) -> 
     assert [*map(len, results)] == [CHECK_COUNT, CHECK_COUNT]
     emulates_users = mode in ("single-id", "no-namespaces")
     unchecked = {"test_read_file_as_user"} if emulates_users else set()
-    assert (set(as_root), set(as_user)) == (NEED_A_USER | unchecked, NEED_ROOT)
+    assert set(as_root) == NEED_A_USER | unchecked
+    # With a single ID, a container that is not root runs without the tracer.
+    unchecked = {"test_read_file_not_allowed"} if mode == "no-namespaces" else set()
+    assert set(as_user) == NEED_ROOT | unchecked
     assert login(hosts).kubectl("get", "pods", "--output=name") == ""
