@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 from dataclasses import replace
 from functools import lru_cache
@@ -43,7 +44,12 @@ def with_cgroups(
     elif not spec.resources.memory_limit_bytes:
         return placement
     if not _can_mount_sysfs(placement):
-        return replace(placement, cgroup_mounts=_view_in_host_sysfs(placement, folder, tree, path))
+        version = _own_cgroups().version if tree is None else tree.version
+        if version != 2 or not (placement.has_mounts and placement.shares_host_kernel):
+            view = _view_in_host_sysfs(placement, folder, tree, path)
+            return replace(placement, cgroup_mounts=view)
+        # The top of cgroup v2 has no files to cover, and a JVM would still find a covered mount.
+        placement = replace(placement, sysfs_parts=_sysfs_without_cgroups())
     if tree is None:
         view = views.with_generated_files(folder, _own_cgroups())
     else:
@@ -61,6 +67,11 @@ def _can_mount_sysfs(placement: Placement) -> bool:
     if placement.isolation != "root" or not placement.shares_host_kernel:
         return False
     return "network" in placement.namespaces or linux.owns_network()
+
+
+def _sysfs_without_cgroups() -> list[str]:
+    paths = {*glob.glob("/sys/*"), *glob.glob("/sys/fs/*")}
+    return sorted(paths - {"/sys/fs", views.TOP})
 
 
 def _view_in_host_sysfs(

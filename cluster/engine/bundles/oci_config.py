@@ -91,6 +91,8 @@ class Placement:
     """The container's view of /sys/fs/cgroup (see `cgroups.views`), or empty for the host's."""
     needs_own_sysfs: bool = False
     """Whether the view replaces the host's cgroup mounts, so that /sys cannot be the host's."""
+    sysfs_parts: Sequence[str] = ()
+    """The host's directories that make up such a /sys, if the executor cannot mount sysfs."""
     devices: Sequence[Device] = ()
     """The host's devices that the container gets besides the standard ones."""
     shares_host_kernel: bool = True
@@ -235,6 +237,9 @@ def _sys_mounts(spec: ContainerSpec, placement: Placement) -> list[Json]:
         return [sysfs]
     is_new = "network" in placement.namespaces or placement.needs_own_sysfs
     mounts = [sysfs if is_new else _bind("/sys", "/sys", *bind_options)]
+    if placement.needs_own_sysfs and placement.sysfs_parts:
+        mounts = [_new("tmpfs", "/sys", *new_options, "mode=755")]
+        mounts += [_bind(path, path, *bind_options) for path in placement.sysfs_parts]
     view = placement.cgroup_mounts
     if not view:
         return [*mounts, _bind(views.TOP, views.TOP, *bind_options)] if is_new else mounts

@@ -27,7 +27,9 @@ for fields in map(str.split, open("/proc/self/mountinfo")):
 assert ".." not in root
 below = paths["memory" if is_v1 else ""].removeprefix(root)
 name = "memory.limit_in_bytes" if is_v1 else "memory.max"
-print(open(f"{point}/{below}/{name}").read(), flush=True)
+limit = open(f"{point}/{below}/{name}").read()
+assert open(f"{point}/{name}").read() == limit  # Dask looks only here.
+print(limit, flush=True)
 """
 
 
