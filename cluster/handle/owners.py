@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import math
 import sys
 import time
@@ -56,7 +55,10 @@ def annotate_pod(
         annotations[lifetimes.RAY_TASK] = task
     caller = task or ray_owners.current_actor()
     if caller:
-        importlib.import_module("cluster.handle.children")  # `run` must not block an event loop.
+        # `run` must not block an event loop. Unlike importlib, this works next to a cluster.py.
+        from cluster.handle import children
+
+        del children
     return annotations, caller
 
 

@@ -129,8 +129,8 @@ def test_only_objects_whose_lifetime_is_over_are_deleted(kube: Cluster) -> None:
 def test_an_owner_needs_ray(kube: Cluster) -> None:
     with pytest.raises(RuntimeError, match="or use lifetime_s"):
         kube.apply(config_map("owned"), owner="actor")
-    with pytest.raises(ValueError, match="unknown owner 'task'"):
-        kube.apply(config_map("owned"), owner="task")
+    with pytest.raises(ValueError, match="unknown owner 'typo'"):
+        kube.apply(config_map("owned"), owner="typo")
 
 
 def test_a_handle_survives_a_fork_next_to_a_users_cluster_module(kube: Cluster, tmp_path: Path):
