@@ -25,6 +25,15 @@ from cluster.kubelet.pods import admission
 from cluster.machinery import loans, meta, node_matching
 from cluster.machinery.meta import Object
 
+_STARTUP_TOLERATIONS = [
+    {"key": key, "operator": "Exists", "effect": "NoSchedule"}
+    for key in (
+        "node.kubernetes.io/not-ready",
+        "node.kubernetes.io/network-unavailable",
+        "node.cloudprovider.kubernetes.io/uninitialized",
+    )
+]
+"""A node can still have these taints just after `up`, when the first pods must already borrow."""
 _HOSTNAME = "kubernetes.io/hostname"
 _SHORTAGE = re.compile(r"Insufficient ([\w./-]+(?:, [a-z][\w./-]*)*)")
 
@@ -145,7 +154,7 @@ def is_large_enough(node: Object, requested: Amounts) -> bool:
 
 def suitable_nodes(nodes: Iterable[Object], spec: Object, requested: Amounts) -> list[Object]:
     """Return the nodes that would accept a pod if they were empty."""
-    tolerations = spec.get("tolerations") or ()
+    tolerations = [*(spec.get("tolerations") or ()), *_STARTUP_TOLERATIONS]
     return [
         node
         for node in nodes

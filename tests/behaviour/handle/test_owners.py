@@ -18,7 +18,8 @@ EXAMPLE = Path(__file__).parents[3] / "examples/ray/containers_from_actors.py"
 RESERVATIONS = """
 import ray
 ray.init()
-print(len(ray.util.placement_group_table()))  # The pods borrow from their actors.
+# A pod has a group of its own only if its actor's node was not ready.
+print(sum(group["state"] != "REMOVED" for group in ray.util.placement_group_table().values()))
 """
 MODULE = """
 import os

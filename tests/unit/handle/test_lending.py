@@ -39,3 +39,12 @@ def test_shortages_are_read_from_the_scheduler_and_the_kubelet() -> None:
     assert lending.shortages({"status": unscheduled}) == {"cpu", GPU}
     waiting = {"state": {"waiting": {"message": str(HostFull(["cpu", "memory"]))}}}
     assert lending.shortages({"status": {"containerStatuses": [waiting]}}) == {"cpu", "memory"}
+
+
+def test_a_node_that_has_just_started_accepts_loans_unlike_a_failed_one() -> None:
+    def node(effect: str) -> dict:
+        taint = {"key": "node.kubernetes.io/not-ready", "effect": effect}
+        return {"metadata": {"name": "a"}, "spec": {"taints": [taint]}}
+
+    assert lending.suitable_nodes([node("NoSchedule")], {}, {})
+    assert not lending.suitable_nodes([node("NoExecute")], {}, {})
