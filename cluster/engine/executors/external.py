@@ -17,6 +17,10 @@ from cluster.engine.executors.bundle import Bundle, Json, ProgramError, StartedP
 
 STATE = "state"
 _CONTROL_TIMEOUT_S = 10.0
+_KEYS_REMEDY = (
+    "; each container needs a kernel keyring: run fewer containers on this host, or ask its "
+    "administrator to raise the sysctls kernel.keys.maxkeys and kernel.keys.maxbytes"
+)
 
 
 def start(bundle: Bundle, pipes: Sequence[int | None]) -> StartedProcess:
@@ -127,6 +131,8 @@ def _detach(
             command.append(bundle.record["id"])
             if code := subprocess.call(command, stdin=stdin, stdout=stdout, stderr=stderr):
                 cause = _last_error(log) or f"exit code {code}"
+                if "session key: disk quota exceeded" in cause:
+                    cause += _KEYS_REMEDY
                 error_type = ProgramError if code > 0 else OSError
                 raise error_type(f"{os.path.basename(command[0])}: {cause}")
             with open(pid_file, encoding="utf-8") as file:
