@@ -21,6 +21,7 @@ from actors.hosts import ray_shares
 from actors.hosts.ray_shares import GroupLease, Share
 from actors.tasks import alongside, wait_for
 from cluster.client import Client, ClientError
+from cluster.client.commands import API_UNREACHABLE
 from cluster.handle import isolation, lending, notices
 from cluster.handle.errors import InfrastructureError
 from cluster.handle.pod_tracking import TrackedPod
@@ -94,7 +95,7 @@ class Child:
         except (ClientError, ApiError) as error:
             if isinstance(error, ApiError) and error.code < 500 and error.code != 429:
                 raise
-            raise InfrastructureError("APIUnreachable", str(error)) from error
+            raise InfrastructureError(API_UNREACHABLE, str(error)) from error
         self._last_progress_s = time.monotonic()
 
     async def _arrange_loan(self, timeout_s: float) -> None:

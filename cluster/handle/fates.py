@@ -11,7 +11,8 @@ from cluster.machinery.meta import Object
 DELETED = "Deleted"
 _EVICTED = "Evicted"
 NODE_LOST = "NodeLost"
-_BY_KUBELET = "TerminationByKubelet"
+_FINAL_DISRUPTIONS = ("DeletionByPodGC", "TerminationByKubelet")
+"""The pod GC and the kubelet fail a pod before it is deleted, or instead of deleting it."""
 _DISRUPTIONS = {
     "DeletionByPodGC": NODE_LOST,
     "PreemptionByScheduler": "Preempted",
@@ -48,7 +49,7 @@ def of_pod(pod: Object, is_gone: bool = False) -> Fate | None:
     is_deleted = is_gone or bool(pod["metadata"].get("deletionTimestamp"))
     disruption = _disruption(pod)
     # Other components set the condition before a deletion that can still fail.
-    if disruption and (is_deleted or disruption.get("reason") == _BY_KUBELET):
+    if disruption and (is_deleted or disruption.get("reason") in _FINAL_DISRUPTIONS):
         reason = _DISRUPTIONS.get(disruption.get("reason", ""), _EVICTED)
         return Fate(reason, disruption.get("message", "the pod was evicted"))
     if is_deleted:

@@ -13,9 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from actors.tasks import wait_for
 from cluster.client import Client, ClientError, port_forward
-from cluster.client.commands import Options
+from cluster.client.commands import API_UNREACHABLE, NODE_UNREACHABLE, Options
 from cluster.handle import (
     blocking,
     causes,
@@ -264,7 +263,7 @@ class AsyncPod:
                 await self._child.release(client)
 
     async def __aenter__(self) -> Self:
-        if not self._uid:
+        if not self._tracked.uid:
             raise TypeError("`with` deletes only pods from run(): call terminate() instead")
         self._entered_in_pid = os.getpid()
         return self
@@ -277,7 +276,7 @@ class AsyncPod:
             needs_cause = isinstance(error, Exception) and not isinstance(
                 error, InfrastructureError
             )
-            if error and needs_cause and (fate := await self._session.call(self._fate)):
+            if error and needs_cause and (fate := await self._session.call(self._tracked.fate)):
                 error.add_note(str(fate))
         finally:
             await self._terminate_after(error)
@@ -304,7 +303,7 @@ class AsyncPod:
         try:
             return await self._session.call(call)
         except ClientError as error:
-            raise self._tracked.error("APIUnreachable", str(error)) from error
+            raise self._tracked.error(API_UNREACHABLE, str(error)) from error
 
     async def _ask_node(self, pod: TrackedPod, call: Call[T]) -> T:
         """Make a request that the API server forwards to the pod's kubelet."""
@@ -313,27 +312,7 @@ class AsyncPod:
         except ApiError as error:
             if error.code < 500 or isinstance(error, InfrastructureError):
                 raise
-            raise pod.error("NodeUnreachable", str(error)) from error
-
-    @property
-    def _uid(self) -> str:
-        """The UID of a pod from `run`. A handle from `Cluster.pod` follows a name, and has none."""
-        return self._tracked.uid
-
-    async def _fate(self, client: Client, patience_s: float = 0) -> InfrastructureError | None:
-        """Return why the cluster has stopped or lost the pod. Runs on the connection's thread.
-
-        A kubelet reports an eviction only after the kill, so wait up to `patience_s` for a cause.
-        """
-        fate = await self._tracked.fate(client)
-        if fate is None and patience_s and self._tracked.latest:
-            try:
-                await wait_for(self._tracked.until(client, pod_specs.has_finished), patience_s)
-            except InfrastructureError as error:
-                return error
-            except TimeoutError:
-                return None
-        return fate
+            raise pod.error(NODE_UNREACHABLE, str(error)) from error
 
     async def _start(self, manifest: Object, tracker: PodTracker, timeout_s: float) -> None:
         """Create the pod and wait for its start. After any failure, the pod is deleted."""
@@ -391,7 +370,7 @@ class AsyncPod:
         return self.name, self.namespace, self._container
 
     async def _runner(self) -> process.Runner:
-        return process.Runner(self._session, await self._target(), self._fate)
+        return process.Runner(self._session, await self._target(), self._tracked.await_fate)
 
 
 class Pod(blocking.Blocking[AsyncPod]):

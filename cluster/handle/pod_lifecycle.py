@@ -11,6 +11,7 @@ from typing import cast
 from actors.backoff import Backoff
 from actors.tasks import Tasks, alongside, wait_for
 from cluster.client import Client, ClientError, UnknownOutcome, Unreachable
+from cluster.client.commands import API_UNREACHABLE, NODE_UNREACHABLE
 from cluster.client.reflector import lean
 from cluster.handle import causes, fates, pod_specs, start_events
 from cluster.handle.pod_tracking import TrackedPod
@@ -58,7 +59,7 @@ class PodWriter:
         try:
             await until_reachable(lambda: self._delete(client))
         except ClientError as error:
-            raise self._pod.error("APIUnreachable", f"failed to delete it: {error}") from error
+            raise self._pod.error(API_UNREACHABLE, f"failed to delete it: {error}") from error
 
     async def _delete(self, client: Client) -> None:
         if self._creation is not None and not self._creation.done():
@@ -159,7 +160,7 @@ async def confirm_end_of_log(
     try:
         await wait_for(pod.until(client, has_exited), _STATUS_S)
     except TimeoutError:
-        raise pod.error("NodeUnreachable", "the log closed before the container exited") from None
+        raise pod.error(NODE_UNREACHABLE, "the log closed before the container exited") from None
 
 
 async def _last_check(

@@ -19,9 +19,10 @@ from typing import TypeVar, cast
 from actors.backoff import Backoff
 from actors.tasks import Tasks, alongside, wait_for
 from cluster.client import Client, ClientError, Unreachable
+from cluster.client.commands import API_UNREACHABLE
 from cluster.client.paths import resource_of
 from cluster.client.reflector import Reflector, lean
-from cluster.handle import fates, session
+from cluster.handle import fates, pod_specs, session
 from cluster.handle.errors import InfrastructureError
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -94,13 +95,25 @@ class TrackedPod:
             await wait_for(self._refresh(client), _LOOKUP_S)
         return await self._judge(client)
 
+    async def await_fate(self, client: Client, patience_s: float) -> InfrastructureError | None:
+        """Wait for a fate, because a kubelet reports an eviction only after the kill."""
+        fate = await self.fate(client)
+        if fate is None and patience_s and self.latest:
+            try:
+                await wait_for(self.until(client, pod_specs.has_finished), patience_s)
+            except InfrastructureError as error:
+                return error
+            except TimeoutError:
+                return None
+        return fate
+
     async def verify(self, client: Client) -> None:
         """Raise InfrastructureError unless the API confirms that the pod is undisturbed."""
         asked_at_s = time.monotonic()
         if fate := await self.fate(client):
             raise fate
         if self._read_at_s < asked_at_s:
-            raise self.error("APIUnreachable", "no API server has reported the pod's state")
+            raise self.error(API_UNREACHABLE, "no API server has reported the pod's state")
 
     async def until(self, client: Client, check: Callable[[Object], bool]) -> Object:
         """Return the pod once it passes `check`. Raises InfrastructureError."""
@@ -161,7 +174,7 @@ class TrackedPod:
             await wait_for(self._refresh(client), _LOOKUP_S)
         except _LOOKUP_ERRORS as error:
             if time.monotonic() - self._read_at_s > session.REACH_S:
-                raise self.error("APIUnreachable", str(error) or "no response") from error
+                raise self.error(API_UNREACHABLE, str(error) or "no response") from error
             return
         # The node lifecycle controller marks the pods of a silent node as not ready.
         if self.is_gone or not meta.condition_is(self.latest, "Ready"):
