@@ -168,6 +168,8 @@ class ApiServer:
             self._tasks.keep("control plane endpoint", partial(self._join_endpoint, tls))
         elif settings.localhost_port:
             await self._listener.start("127.0.0.1", settings.localhost_port, tls)
+        elif settings.also_on_localhost:
+            self._tasks.run("localhost", self._listen_on_localhost(self._listener, tls))
         own = (settings.advertise_address or host, self._listener.port)
         self._membership = Membership(store, seams, self._served, own)
         for file in self._files:
@@ -199,6 +201,13 @@ class ApiServer:
         self._tls.reload()
         self._security.trust_front_proxy(front_proxy_cas)
         self._has_published_cas = False
+
+    async def _listen_on_localhost(self, listener: HttpListener, tls: ssl.SSLContext) -> None:
+        """Serve `kubectl port-forward` and SSH tunnels to this host, which connect to localhost."""
+        try:
+            await listener.start("127.0.0.1", listener.port, tls)
+        except OSError as error:
+            log.warning("failed to listen on 127.0.0.1:%d: %s", listener.port, error)
 
     async def _join_endpoint(self, tls: ssl.SSLContext) -> None:
         """Listen on the shared control plane endpoint once this server is ready.

@@ -28,6 +28,8 @@ class ApiServerSettings:
     """`host:port` that the API servers of one host share. Each listens on it once it is ready, and
     the kernel distributes the connections.
     """
+    also_on_localhost: bool = False
+    """Whether to listen on the port of `address` at 127.0.0.1 too, if that port is free."""
     localhost_port: int = 0
     """An additional port on 127.0.0.1. It is shared like `control_plane_endpoint`, if set."""
     tls: Section

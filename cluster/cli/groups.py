@@ -37,6 +37,7 @@ UP_SECTIONS = {
     "Nodes": "node-label node-taint kubelet-config simulated-nodes fleets",
     "Containers and images": "runtime runtime-endpoint oci-runtime registries host-files",
     "Networking": "ingress pod-network node-network cluster-cidr service-cluster-ip-range "
+    "cluster-domain overlay-port "
     "proxy-mode ipvs-scheduler load-balancer-pool cloud-provider cloud-config",
     "Control plane": "api-servers api-port tls-san feature-gates runtime-config audit-policy "
     "controllers controller-group scheduler-config metrics chaos set",

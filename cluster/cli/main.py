@@ -178,6 +178,12 @@ def cli() -> None:
               "--service-cluster-ip-range.")  # fmt: skip
 @click.option("--service-cluster-ip-range", default="", metavar="RANGES",
               help="The Service CIDRs: 10.96.0.0/16,fd00:10:96::/112.")  # fmt: skip
+@click.option("--cluster-domain", default="cluster.local", show_default=True, metavar="DOMAIN",
+              help="The DNS domain of Services and pods.")  # fmt: skip
+@click.option("--overlay-port", default=4789, show_default=True, metavar="PORT",
+              type=click.IntRange(1, 65535),
+              help="The UDP port for pod traffic between hosts on which Ray runs as "
+              "root.")  # fmt: skip
 @click.option("--proxy-mode", default="auto", show_default=True,
               type=click.Choice(["auto", *PROXY_MODES]),
               help=f"How Service traffic is routed: in the kernel ({_OF_THE_KERNEL}: "
@@ -416,6 +422,13 @@ def version(output: str) -> None:
 
 
 @cli.command(epilog=EXIT_CODES)
+@click.option("--name", default="", help="Check only this cluster.")
+@click.option("--pods", is_flag=True, help="Also run pods on each node that use DNS, a Service, "
+              "the API and the next node.")  # fmt: skip
+@click.option("--lookup", "lookups", multiple=True, metavar="NAME",
+              help="An external name that the pods must resolve. Implies --pods.")  # fmt: skip
+@click.option("--image", default="", help="An image with python3 for the pods, instead of the "
+              "host's files. Implies --pods.")  # fmt: skip
 @TEXT_OUTPUT
 def doctor(**options: Any) -> None:
     """Check this host and its clusters, and suggest remedies.

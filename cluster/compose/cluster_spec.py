@@ -16,7 +16,6 @@ from cluster.machinery.ip_families import IPV6
 MAX_GROUPS = 4
 """Maximum number of controller manager groups in addition to the default group."""
 MAX_NODES = 200
-DOMAIN = "cluster.local"
 
 
 def ray_address(network: int) -> str:
@@ -154,6 +153,9 @@ class ClusterSpec:
     """The pod CIDRs, one per IP family; "" uses an IPv4 range derived from `network`."""
     service_cluster_ip_range: str = ""
     """The Service CIDRs, in the same form as `cluster_cidr`."""
+    cluster_domain: str = "cluster.local"
+    overlay_port: int = 4789
+    """The UDP port of VXLAN between hosts. Nodes in their own namespaces use a relay instead."""
     backup_every_s: float = 0.0
     """The interval of scheduled backups; 0 turns them off."""
     backup_keep: int = 24

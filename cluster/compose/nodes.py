@@ -10,7 +10,7 @@ from typing import Any
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import cloud, translation
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
-from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
+from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.layout import (
     DNS_PORT,
     FLEET_PORT,
@@ -80,7 +80,7 @@ def node_actor(
         "data_dir": builder.cluster.node_folder(node.name),
         "pod_cidr": builder.cluster.pod_range(index),
         "cluster_dns": builder.cluster.dns_address,
-        "cluster_domain": DOMAIN,
+        "cluster_domain": builder.cluster.cluster_domain,
         "labels": dict(labels or {}),
         "capacity": _extended(builder, node),
         "ray_account": builder.cluster.name if builder.cluster.share_resources else "",
@@ -134,7 +134,7 @@ def node_actor(
         "address": ",".join(
             ip_families.host_port(each, DNS_PORT) for each in builder.cluster.dns_addresses
         ),
-        "domain": DOMAIN,
+        "domain": builder.cluster.cluster_domain,
         "client": dns_client,
     }
     components = [
@@ -300,6 +300,8 @@ def _overlay(
     config = {"client": client, "machine": node.address, "pod_cidr": pod_cidr, "number": number}
     if builder.cluster.node_namespaces:
         config |= {"machine": node_ip(builder.cluster, node), "relayed": True}
+    elif builder.cluster.overlay_port != ClusterSpec.overlay_port:
+        config["port"] = builder.cluster.overlay_port
     return [ComponentSpec("cluster.kubelet.network.overlay:Overlay", config)]
 
 

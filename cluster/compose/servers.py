@@ -5,13 +5,19 @@ from __future__ import annotations
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import translation
 from cluster.compose.actor_spec_builder import ENCRYPTION, ActorSpecBuilder
-from cluster.compose.cluster_spec import DOMAIN
+from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.layout import Instance
 from cluster.compose.node_options import LOCALHOST
 from cluster.compose.store_access import AUX, MAIN
 
-ISSUER = f"https://kubernetes.default.svc.{DOMAIN}"
-"""The issuer of service account tokens."""
+
+def issuer(cluster: ClusterSpec) -> str:
+    """Return the issuer of service account tokens."""
+    return f"https://{_service_name(cluster)}"
+
+
+def _service_name(cluster: ClusterSpec) -> str:
+    return f"kubernetes.default.svc.{cluster.cluster_domain}"
 
 
 def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
@@ -19,7 +25,7 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     names = [
         *([endpoint.rpartition(":")[0]] if endpoint else []),
         server.address, for_pods, builder.cluster.api_service, "localhost", "kubernetes",
-        "kubernetes.default", "kubernetes.default.svc", f"kubernetes.default.svc.{DOMAIN}",
+        "kubernetes.default", "kubernetes.default.svc", _service_name(builder.cluster),
         LOCALHOST, *builder.cluster.tls_sans,
     ]  # fmt: skip
     tls, files = builder.identity(
@@ -39,7 +45,7 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     config = {
         "name": server.name,
         "address": builder.layout.api_address(server),
-        "service_account": {"issuer": ISSUER, "key": account_key},
+        "service_account": {"issuer": issuer(builder.cluster), "key": account_key},
         "encryption": encryption_file,
         "advertise_address": for_pods,
         "address_for_pods": for_pods if listens_for_pods else "",
@@ -58,11 +64,13 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     if "signing_endpoint" in builder.cluster.settings.get("api-server", {}).get(
         "service_account", {}
     ):
-        config["service_account"] = {"issuer": ISSUER}
+        config["service_account"] = {"issuer": issuer(builder.cluster)}
     front, front_files = builder.front_proxy()
     config |= front
     if builder.layout.localhost_port:
         config["localhost_port"] = builder.layout.localhost_port
+    elif not server.address.startswith("127."):
+        config["also_on_localhost"] = True
     if builder.cluster.aux_store:
         config["aux_store"] = [*builder.layout.addresses_of(AUX, AUX.client_port).values()]
         config["aux_store_id"] = builder.cluster.store_id(AUX)

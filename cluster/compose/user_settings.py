@@ -77,7 +77,7 @@ COMPONENTS = {
     "api-server": Settable("cluster.apiserver.server:ApiServer", _API_SERVER),
     "controller-manager": Settable("cluster.controllers.manager:ControllerManager", _MANAGER),
     "scheduler": Settable("cluster.scheduler.scheduler:Scheduler", {"plugins": [str]}),
-    "dns": Settable("cluster.dns.server:DnsServer", {"upstreams": [str]}),
+    "dns": Settable("cluster.dns.server:DnsServer", {"upstreams": [str], "fallthrough": bool}),
     "proxy": Settable("cluster.proxy.server:Proxy", {"max_connections": int}),
     "metrics-server": Settable("cluster.metrics.server:MetricsServer", {"resolution_s": float}),
     "store": Settable("raftstore.member:Member", _STORE),

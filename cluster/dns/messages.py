@@ -83,6 +83,11 @@ def _fitting(type_: str, values: tuple[str, ...]) -> tuple[tuple[str, ...], int]
     return values, room_bytes
 
 
+def is_success(encoded: bytes) -> bool:
+    """Whether an encoded reply has the response code NOERROR."""
+    return len(encoded) > 3 and encoded[3] & 0x0F == 0
+
+
 def is_alias_only(message: Any) -> bool:
     """Whether the reply holds only a CNAME although the query was for another type."""
     is_alias = len(message.rr) == 1 and message.rr[0].rtype == dnslib.QTYPE.CNAME

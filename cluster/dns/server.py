@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from cluster.client.problem_events import ProblemEvents
 from cluster.dns import messages, zone
 from cluster.dns.faults import DnsFaults
 from cluster.dns.reply_cache import SentAnswers
-from cluster.dns.upstream import NoAnswer, Upstream, servers_of
+from cluster.dns.upstream import HostUpstream, NoAnswer, Upstream
 from cluster.machinery import ip_families
 
 log = logging.getLogger(__name__)
@@ -36,7 +37,14 @@ _ALIASES_MAX = 8
 class Responder:
     """Resolves encoded DNS queries to encoded replies. `current` returns the current zone."""
 
-    def __init__(self, current: Callable[[], zone.Zone | None], upstream: Upstream) -> None:
+    def __init__(
+        self,
+        current: Callable[[], zone.Zone | None],
+        upstream: Upstream,
+        *,
+        fallthrough: bool = False,
+    ) -> None:
+        self._fallthrough = fallthrough
         self._current = current
         self._upstream = upstream
         self._rotation = 0
@@ -80,6 +88,13 @@ class Responder:
         message = self._from_zone(query)
         if message is None:
             return await self._forwarded(query, data, tcp=tcp)
+        if self._falls_through(query):
+            # A failure would end the client's search before it reaches a name of this cluster.
+            with contextlib.suppress(NoAnswer):
+                reply = await self._upstream.ask(data, tcp=tcp)
+                if messages.is_success(reply):
+                    return reply
+            return bytes(message.pack())
         has_alias = messages.is_alias_only(message)
         if has_alias and aliases < _ALIASES_MAX:
             await self._follow_alias(query, message, aliases + 1, client)
@@ -89,6 +104,10 @@ class Responder:
         if not aliases and not has_alias:
             self._sent.add(self._current(), data, answer)
         return answer
+
+    def _falls_through(self, query: Any) -> bool:
+        known = self._current() if self._fallthrough else None
+        return known is not None and known.lacks_service(messages.name_of(query))
 
     def _from_zone(self, query: Any) -> Any | None:
         self._rotation += 1
@@ -190,6 +209,8 @@ class DnsServerSettings:
     """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     upstreams: Sequence[str] | None = None
     """Name servers for other domains. The default is the host's name servers."""
+    fallthrough: bool = False
+    """Whether to ask those servers for unknown Services, which an outer cluster may have."""
 
 
 class DnsServer:
@@ -214,11 +235,12 @@ class DnsServer:
         """
         settings = read(DnsServerSettings, config)
         places = [_host_and_port(each) for each in ip_families.each(settings.address)]
-        self._builder, upstreams = zone.ZoneBuilder(settings.domain), settings.upstreams
-        if upstreams is None:
-            own = {host for host, _ in places}
-            upstreams = [server for server in _host_servers() if server not in own]
-        responder = Responder(self._current, Upstream(seams.on_host(), upstreams))
+        self._builder = zone.ZoneBuilder(settings.domain)
+        if settings.upstreams is None:
+            upstream: Upstream = HostUpstream(seams.on_host(), {host for host, _ in places})
+        else:
+            upstream = Upstream(seams.on_host(), settings.upstreams)
+        responder = Responder(self._current, upstream, fallthrough=settings.fallthrough)
         self._faults = DnsFaults(responder, seams)
         try:
             for host, port in places:
@@ -291,11 +313,3 @@ def _host_and_port(text: str) -> tuple[str, int]:
     """Parse `HOST:PORT` or `[HOST]:PORT`. The port is optional."""
     parts = urlsplit(f"//{text}")
     return parts.hostname or "", 53 if parts.port is None else parts.port
-
-
-def _host_servers() -> list[str]:
-    try:
-        with open("/etc/resolv.conf", encoding="utf-8") as file:
-            return servers_of(file.read())
-    except FileNotFoundError:
-        return []

@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import logging
+import socket
 import struct
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from ipaddress import ip_address
 from typing import cast
+from urllib.parse import urlsplit
 
 from actors.seams import Seams
+from cluster.netfilter import host_resolver
+
+log = logging.getLogger(__name__)
 
 _TIMEOUT_S = 2.0
+REREAD_S = 1.0
 _IN_FLIGHT_MAX = 512
 
 
 class NoAnswer(Exception):
     """No upstream name server responded."""
-
-
-def servers_of(resolv_conf: str) -> list[str]:
-    """Return the `nameserver` entries of a resolv.conf."""
-    lines = (line.split() for line in resolv_conf.splitlines())
-    return [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
 
 
 class _Datagram(asyncio.DatagramProtocol):
@@ -31,7 +34,8 @@ class _Datagram(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, addr: tuple[str | int, ...]) -> None:
         """Accept a reply only from the queried server and with the query's ID."""
-        known = addr[:2] == self._server and data[:2] == self._identifier
+        is_server = _without_scope(addr) == _without_scope(self._server)
+        known = is_server and data[:2] == self._identifier
         if known and not self.answer.done():
             self.answer.set_result(data)
 
@@ -89,9 +93,11 @@ class Upstream:
 
     async def _by_udp(self, server: tuple[str, int], query: bytes) -> bytes:
         protocol = _Datagram(server, query[:2])
-        transport = await self._seams.network.listen_udp("0.0.0.0", 0, lambda: protocol)
+        is_ipv6 = ":" in server[0]
+        wildcard = "::" if is_ipv6 else "0.0.0.0"
+        transport = await self._seams.network.listen_udp(wildcard, 0, lambda: protocol)
         try:
-            transport.sendto(query, server)
+            transport.sendto(query, _with_scope(*server) if is_ipv6 else server)
             return await protocol.answer
         finally:
             transport.close()
@@ -105,6 +111,49 @@ class Upstream:
             transport.abort()
 
 
+class HostUpstream(Upstream):
+    """The host's current name servers, except for the `own` addresses, which would cause a loop."""
+
+    def __init__(self, seams: Seams, own: Collection[str]) -> None:
+        super().__init__(seams, ())
+        self._own = own
+        self._next_read_s = seams.clock.now()
+
+    async def ask(self, query: bytes, *, tcp: bool) -> bytes:
+        now_s = self._seams.clock.now()
+        # The file is briefly empty while a network manager rewrites it.
+        if now_s >= self._next_read_s or not self._servers:
+            self._next_read_s = now_s + REREAD_S
+            self._read_servers()
+        return await super().ask(query, tcp=tcp)
+
+    def _read_servers(self) -> None:
+        servers = []
+        for text in host_resolver.servers(host_resolver.FILE):
+            with contextlib.suppress(ValueError):  # The C library skips invalid entries too.
+                host, port = _address(text)
+                if str(ip_address(host)) not in self._own:
+                    servers.append((host, port))
+        if servers != self._servers:
+            log.info("forwarding to the name servers %s", [host for host, _ in servers])
+            self._servers = servers
+
+
 def _address(text: str) -> tuple[str, int]:
-    host, _, port = text.partition(":")
-    return host, int(port or 53)
+    """Parse `ADDRESS`, `IPV4:PORT` or `[IPV6]:PORT`. Raises ValueError."""
+    with contextlib.suppress(ValueError):
+        return str(ip_address(text)), 53
+    parts = urlsplit(f"//{text}")
+    return parts.hostname or "", parts.port or 53
+
+
+def _with_scope(host: str, port: int) -> tuple[str, int, int, int]:
+    """Return an IPv6 socket address. Routers announce servers such as `fe80::1%wlan0`."""
+    address, _, link = host.partition("%")
+    if not link:
+        return address, port, 0, 0
+    return address, port, 0, int(link) if link.isdigit() else socket.if_nametoindex(link)
+
+
+def _without_scope(address: tuple[str | int, ...]) -> tuple[str | int, ...]:
+    return str(address[0]).partition("%")[0], address[1]

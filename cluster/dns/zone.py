@@ -63,6 +63,14 @@ class Zone:
         """Whether this zone is authoritative for the name."""
         return name == self.domain or name.endswith("." + self.domain)
 
+    def lacks_service(self, name: str) -> bool:
+        """Whether the name belongs to a Service that this cluster does not have."""
+        suffix = f".svc.{self.domain}"
+        labels = name.removesuffix(suffix).split(".")
+        if not name.endswith(suffix) or len(labels) < 2:
+            return False
+        return ".".join(labels[-2:]) + suffix not in self._services
+
     def answer(self, name: str, type_: str) -> Answer:
         """Look up a name in this zone."""
         match name.removesuffix(self.domain).split(".")[:-1]:

@@ -121,6 +121,9 @@ class Kubelet:
         self._parts.append(client.close)
         self._reservations = await self._share_with_ray(config["ray_account"], data_dir)
         self._node = self._make_node(seams, config, client, data_dir, groups)
+        self._network = wiring.reconcile_network(
+            config, data_dir, seams, self._tasks, self._node.sandboxes
+        )
         self._pod_faults = PodFaults(self._node, self._runners)
         self._pod_faults.start()
         self._parts.append(self._pod_faults.stop)
@@ -696,7 +699,10 @@ class Kubelet:
         runtime = f"{self._runtime.name}://{self._runtime.version}"
         detail = f"runtime {runtime}" if ready else "waiting for the API server"
         detail = ", ".join([*sorted(self._evictions.conditions), detail])
-        return Health(ready, detail, {"pods": len(self._runners), "runtime": runtime})
+        facts: dict[str, Any] = {"pods": len(self._runners), "runtime": runtime}
+        if self._network is not None and (findings := self._network.findings):
+            facts["network_findings"] = findings
+        return Health(ready, detail, facts)
 
 
 def _certificate(folder: str, name: str, files: Mapping[str, Any]) -> CertificateFile | None:

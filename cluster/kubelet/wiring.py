@@ -7,6 +7,7 @@ import logging
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from actors.component import Config
@@ -38,6 +39,7 @@ from cluster.kubelet.images.providers import CredentialProviders
 from cluster.kubelet.network import node_network
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.ray_firewall import RayFirewall
+from cluster.kubelet.network.reconciler import NetworkReconciler
 from cluster.kubelet.pods import sandbox
 from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.shipping import metric_shipper
@@ -46,6 +48,7 @@ from cluster.kubelet.shipping.metric_shipper import MetricShipper
 from cluster.kubelet.shipping.shipper import Shipper
 from cluster.kubelet.stats import node_usage
 from cluster.kubelet.stats.pages import StatsPages
+from cluster.netfilter import host_resolver
 
 log = logging.getLogger(__name__)
 
@@ -77,6 +80,20 @@ async def join_network(config: Config, data_dir: str, seams: Seams, tasks: Tasks
     tasks.keep("firewall rules", keep_rules)
 
 
+def reconcile_network(
+    config: Config, data_dir: str, seams: Seams, tasks: Tasks, sandboxes: sandbox.Sandboxes
+) -> NetworkReconciler | None:
+    """Start the task that maintains the node's part of the pod network, if there is one."""
+    if not (ranges := config["network"]):
+        return None
+    pods = None
+    if config["pod_network"] == "own":
+        pods = partial(sandboxes.addresses_in_use, with_reserved=False)
+    reconciler = NetworkReconciler(seams, data_dir, NodeNetwork(config["pod_cidr"], **ranges), pods)
+    tasks.keep("host network", reconciler.run)
+    return reconciler
+
+
 def node_ips(config: Config) -> Sequence[str]:
     """Return the node's IP addresses. With dual-stack, the second is its pod gateway address."""
     return [config["node_ip"], *gateways(config["pod_cidr"])[1:]]
@@ -86,7 +103,7 @@ def resolvers(config: Config) -> Sequence[str]:
     """Return the host's resolv.conf files to try. An empty `resolv_conf` setting means none."""
     wanted = config["resolv_conf"]
     if wanted is None:
-        return sandbox.RESOLVERS
+        return host_resolver.FILES
     if wanted and not os.path.exists(wanted):
         log.warning("resolvConf %s does not exist: pods have no name servers", wanted)
     return [wanted] if wanted else []

@@ -121,7 +121,7 @@ def _check_api_server(cluster: ClusterSpec, values: Mapping[str, Any]) -> None:
         raise ValueError("api-server.audit has no effect without --audit-policy")
     derived = {"name": "", "address": "", "tls": {}, "service_cidr": ""}
     settings = read(ApiServerSettings, {**derived, **values})
-    issuer = (settings.service_account or {}).get("issuer") or servers.ISSUER
+    issuer = (settings.service_account or {}).get("issuer") or servers.issuer(cluster)
     security.check(system_seams(), settings, issuer)
     selection.read(
         settings.enable_admission_plugins,

@@ -37,6 +37,7 @@ from cluster.rootless import namespaces
 FIXED = (
     "members", "runtime", "pod_networks", "max_nodes", "each_machine", "cluster_cidr",
     "service_cluster_ip_range", "api_port", "aux_store", "translated_network", "node_namespaces",
+    "cluster_domain",
 )  # fmt: skip
 """Fields that cannot change after the cluster is created."""
 _BEGINNINGS = (Operation.CREATE, Operation.START)

@@ -7,6 +7,7 @@ memory, while the available libraries take five times as long and add 22 MB to e
 from __future__ import annotations
 
 import errno
+import os
 import socket
 import struct
 from collections.abc import Sequence
@@ -33,6 +34,7 @@ _PERMANENT, _NTF_SELF, _NTF_PROXY = 0x80, 2, 8
 _TARGET, _LINK_INDEX, _GATEWAY, _METRIC, _SOURCE = 1, 4, 5, 6, 7
 _LOCAL_TABLE, _MAIN_TABLE = 255, 254
 _STATIC = 4
+_LOCALLY_ADMINISTERED = b"\x02"
 _UNIVERSE, _ON_LINK, _ON_HOST = 0, 253, 254
 _GONE = (errno.ENODEV, errno.ESRCH, errno.EADDRNOTAVAIL, errno.ENOENT)
 LOOPBACK = 1
@@ -96,23 +98,32 @@ class Netlink:
         """
         other = _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, peer) + _number(_IFLA_MTU, mtu)
         other += _number(_IFLA_NAMESPACE, namespace)
-        self._add_link(name, "veth", attribute(_VETH_PEER, other), mtu)
+        # udev replaces a MAC address that the kernel has generated, which would invalidate static
+        # neighbour entries. It keeps an address that was given explicitly.
+        other += attribute(_IFLA_ADDRESS, _LOCALLY_ADMINISTERED + os.urandom(5))
+        self._add_link(name, "veth", attribute(_VETH_PEER, other), _number(_IFLA_MTU, mtu))
 
-    def add_overlay(self, name: str, network: int, port: int, address: str) -> None:
+    def add_overlay(
+        self, name: str, network: int, port: int, address: str, hardware: bytes
+    ) -> None:
         """Add a VXLAN link with the local address `address` and with learning disabled."""
         data = _number(_VXLAN_ID, network) + attribute(_VXLAN_LOCAL, socket.inet_aton(address))
         data += attribute(_VXLAN_PORT, struct.pack("!H", port))
         data += attribute(_VXLAN_LEARNING, b"\0")
-        self._add_link(name, "vxlan", data)
+        self._add_link(name, "vxlan", data, attribute(_IFLA_ADDRESS, hardware))
+
+    def overlay_port(self, name: str) -> int:
+        """Return the UDP port of a VXLAN link. Raises OSError (ENODEV)."""
+        info = attributes(attributes(self._link(name)[_LINK.size :])[_IFLA_INFO])
+        return int.from_bytes(attributes(info[_INFO_DATA])[_VXLAN_PORT], "big")
 
     def add_dummy(self, name: str) -> None:
         """Add a dummy link, which only holds addresses."""
         self._add_link(name, "dummy", b"")
 
-    def _add_link(self, name: str, kind: str, data: bytes, mtu: int = 0) -> None:
+    def _add_link(self, name: str, kind: str, data: bytes, settings: bytes = b"") -> None:
         info = _text(_INFO_KIND, kind) + (attribute(_INFO_DATA, data) if data else b"")
-        body = _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, name)
-        body += _number(_IFLA_MTU, mtu) if mtu else b""
+        body = _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, name) + settings
         self._socket.change(_NEW_LINK, body + attribute(_IFLA_INFO, info), _CREATE | _EXCLUSIVE)
 
     def remove_link(self, name: str) -> None:
@@ -124,10 +135,6 @@ class Netlink:
 
     def set_down(self, index: int) -> None:
         self._socket.change(_NEW_LINK, _LINK.pack(0, 0, index, 0, _UP))
-
-    def set_hardware_address(self, index: int, address: bytes) -> None:
-        body = _LINK.pack(0, 0, index, 0, 0) + attribute(_IFLA_ADDRESS, address)
-        self._socket.change(_NEW_LINK, body)
 
     def add_address(self, address: str, index: int) -> None:
         """Add a single address (/32 or /128) to a link, without a subnet route."""

@@ -29,7 +29,7 @@ from actors.seams import system_seams
 from actors.seams.network import SystemNetwork, family_of, is_address
 from actors.tasks import Tasks, wait_for
 from cluster.engine.system import linux
-from cluster.kubelet.network import node_network
+from cluster.kubelet.network import node_network, used_ranges
 from cluster.rootless import access, outbound, relays, tunnel
 from cluster.rootless.forwarding import Forwarder, UplinkSettings
 from cluster.rootless.namespaces import Namespaces
@@ -64,6 +64,7 @@ class Server:
             "socket": self._socket,
             "socket_for": self._socket_for,
             "host_pids": partial(asyncio.to_thread, namespaces.host_pids),
+            "route_conflict": partial(asyncio.to_thread, used_ranges.route_conflict),
             "close_ports": self._close_ports,
             "resolve": SystemNetwork().resolve,
             "forward": relays.LoopbackForwards(self._inside_socket).open,

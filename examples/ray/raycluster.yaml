@@ -27,7 +27,10 @@ spec:
                 command:
                 - bash
                 - -c
-                - setsid --fork raykube up --ray-address auto --nodes auto --resume --min-hosts 3 --wait 30m >~/raykube-up.log 2>&1 </dev/null
+                # Calico drops VXLAN from pods on the default port. The DNS setting resolves the outer cluster's Services.
+                - >-
+                  setsid --fork raykube up --ray-address auto --nodes auto --resume --min-hosts 3 --wait 30m
+                  --overlay-port 4799 --set dns.fallthrough=true >~/raykube-up.log 2>&1 </dev/null
         volumes: [{name: raykube, emptyDir: {}}]
   workerGroupSpecs:
   - groupName: workers
@@ -45,5 +48,5 @@ spec:
           env: [{name: RAYKUBE_HOME, value: /var/lib/raykube}]
           volumeMounts: [{name: raykube, mountPath: /var/lib/raykube}]
         # A worker's container exits when the head is lost. It restarts with the store in this volume.
-        restartPolicy: Always
+        # KubeRay's autoscaler v2 sets restartPolicy to Never, so add a shared --backup-dir and --backup-every if you enable it.
         volumes: [{name: raykube, emptyDir: {}}]

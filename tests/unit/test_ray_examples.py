@@ -44,3 +44,10 @@ def test_the_launchers_hosts_are_fixed_unless_it_allows_fewer_workers() -> None:
 
     assert not can_shrink(prepare_config(example("cluster.yaml")))
     assert can_shrink(prepare_config(example("cluster.yaml") | {"min_workers": 1}))
+
+
+def test_the_example_allows_kuberays_autoscaler_v2() -> None:
+    """KubeRay's ValidateRayClusterSpec then rejects any explicit policy other than Never."""
+    spec = example("raycluster.yaml")["spec"]
+    for group in (spec["headGroupSpec"], *spec["workerGroupSpecs"]):
+        assert "restartPolicy" not in group["template"]["spec"]

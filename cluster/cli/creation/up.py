@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
@@ -27,6 +28,9 @@ from cluster.rootless.namespaces import Namespaces, NoNamespaces
 
 CORES_PER_API_SERVER, API_SERVERS_MAX = 4, 4
 """For `--api-servers auto`."""
+_DNS_LABEL = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
+_DOMAIN_LENGTH_MAX = 121
+"""What the longest `SERVICE.NAMESPACE.svc.` leaves of a name's 253 bytes."""
 _FIELDS = {
     "backup_every": "backup_every_s",
     "kubelet_config": "kubelet",
@@ -54,7 +58,7 @@ def _create(options: UpOptions, progress: Progress) -> start.Started:
     _check_node_options(options, [f"node-{index}" for index in range(cloud.nodes(options)[0])])
     host_ports.check(host_ports.with_registry(options.published_ports, options.local_registry))
     if (created := _namespaces(options)) is not None:
-        addresses = clusters.free_addresses(below_10=False)
+        addresses = clusters.free_addresses(below_10=not options.cluster_cidr)
         raise reexec.NamespacesRequired(options.name, addresses, created)
     request = create.NewCluster(
         name=options.name,
@@ -200,6 +204,8 @@ def _settings(options: UpOptions) -> dict[str, Any]:
         "node_namespaces": options.node_network == OWN,
         "cluster_cidr": pods,
         "service_cluster_ip_range": services,
+        "cluster_domain": _domain(options.cluster_domain),
+        "overlay_port": options.overlay_port,
         "proxy_mode": pod_networks.preferred_proxy_mode(options.proxy_mode, runtime, network),
         "in_namespaces": namespaces.INSIDE in os.environ,
         "cloud_provider": provider,
@@ -247,6 +253,15 @@ def _api_servers(option: int | str) -> int:
     if option != AUTO:
         return int(option)
     return min(API_SERVERS_MAX, max(1, len(os.sched_getaffinity(0)) // CORES_PER_API_SERVER))
+
+
+def _domain(option: str) -> str:
+    """Return the cluster domain in its normal form. Raises CommandError."""
+    domain = option.lower().removesuffix(".")
+    if len(domain) > _DOMAIN_LENGTH_MAX or not all(map(_DNS_LABEL.fullmatch, domain.split("."))):
+        text = f"--cluster-domain {option!r} is not a DNS name of up to {_DOMAIN_LENGTH_MAX} bytes"
+        raise CommandError(text, hint="for example --cluster-domain inner.local", code=USAGE)
+    return domain
 
 
 def _check_runtime(runtime: str, endpoint: str) -> None:

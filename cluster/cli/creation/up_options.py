@@ -49,6 +49,8 @@ class UpOptions:
     node_network: str
     cluster_cidr: str
     service_cluster_ip_range: str
+    cluster_domain: str
+    overlay_port: int
     proxy_mode: str
     cloud_provider: str
     cloud_config: str | None

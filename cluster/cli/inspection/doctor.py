@@ -8,7 +8,7 @@ import os
 import resource
 import shutil
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 
 import click
@@ -19,7 +19,7 @@ from actors.hosts import python_environment, ray_version
 from actors.state_files import DamagedFile
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
-from cluster.lifecycle import host_check, startup, status
+from cluster.lifecycle import host_check, network_findings, startup, status
 from cluster.lifecycle.clients import programs
 from cluster.lifecycle.directory import (
     certificate_files,
@@ -38,11 +38,14 @@ from cluster.rootless import capabilities
 FREE_MEMORY_BYTES, OPEN_FILES, CERTIFICATE_DAYS = GIB, 4096, 30
 
 
-def run(output: str) -> None:
+def run(output: str, name: str, pods: bool, lookups: Sequence[str], image: str) -> None:
     """Print all findings. Raises CommandError if one is an error."""
     findings = [*_host(), *_capabilities(), *_programs(), *_kubeconfig()]
-    for name in clusters.names():
-        findings += _cluster(name)
+    names = [name] if name else clusters.names()
+    for cluster in names:
+        findings += _cluster(cluster)
+    if pods or lookups or image:
+        findings += _with_pods(names, image, lookups)
     if output == "json":
         click.echo(json.dumps([asdict(each) for each in findings], indent=2))
     for each in findings if output != "json" else ():
@@ -147,6 +150,21 @@ def _cluster(name: str) -> list[Finding]:
         return [Finding("error", subject, text, "repair that file, or `raykube up --restore FILE`")]
 
 
+def _with_pods(names: Sequence[str], image: str, lookups: Sequence[str]) -> list[Finding]:
+    from cluster.cli.inspection import pod_checks  # The API client is slow to import.
+
+    findings = []
+    for name in names:
+        try:
+            cluster = clusters.load(name)
+            if state.of(cluster) is not state.State.STOPPED:
+                findings += pod_checks.run(cluster, pod_checks.Options(image, lookups))
+        except (LifecycleError, DamagedFile, OSError) as error:
+            findings.append(Finding("error", f"cluster {name}", f"failed to run pods: {error}"))
+    remedy = "start a cluster, or run this command on the host of its supervisor"
+    return findings or [Finding("error", "pods", "no running cluster was found", remedy)]
+
+
 def _check_stopped(cluster: ClusterSpec) -> None:
     """Raise the error with which a start would refuse a single host's damaged directory."""
     if not cluster.store_ids or startup.ray_address_of(cluster):
@@ -168,6 +186,9 @@ def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
         if not entry["ready"]:
             text = f"{component} is not ready: {entry['detail'] or entry['phase']}"
             yield Finding("error", subject, text, f"see `raykube logs {component} {option}`")
+    outer = network_findings.hidden_outer_services(cluster)
+    for each in (*network_findings.collect(cluster, components), *outer):
+        yield Finding(each.level, subject, f"{each.subject}: {each.message}", each.remedy)
     for each in host_check.warnings(cluster):
         if each.subject != host_check.CPU:  # Thresholds and addresses differ among clusters.
             yield Finding(each.level, subject, each.message, each.remedy)

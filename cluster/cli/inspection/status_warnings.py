@@ -9,7 +9,7 @@ from actors.hosts import ray_memory
 from actors.supervision import Phase
 from actors.tasks import wait_for
 from cluster.compose import ClusterSpec, per_host
-from cluster.lifecycle import status
+from cluster.lifecycle import network_findings, status
 from cluster.lifecycle.directory import state
 from cluster.lifecycle.errors import LifecycleError
 
@@ -24,6 +24,8 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
             "`raykube start` once Ray runs on all hosts again"
         )
     yield from away(picture)
+    for finding in network_findings.collect(cluster, picture):
+        yield f"{finding.level}: {finding}"
     yield from status.fatal_hosts(cluster, picture)
     facts = picture.get("supervisor", {}).get("facts", {}).get("placement", {})
     yield from placement(facts)

@@ -7,11 +7,13 @@ the same node.
 from __future__ import annotations
 
 import asyncio
+import errno
 import hashlib
 import ipaddress
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 
 from cluster.engine.sandboxes import namespaces
 from cluster.engine.system import linux, sysctl
@@ -23,6 +25,8 @@ LINK = "eth0"
 PREFIX = "rk"
 """The name prefix of host-side veth interfaces and all other links that a node adds."""
 _FILE = "network"
+_LINKED = "network-linked"
+"""Marks a pod that was given a link, since a repair must never connect an offline pod."""
 
 
 class PodNetworks:
@@ -41,6 +45,10 @@ class PodNetworks:
         """Return the path of a pod's namespace, or "" if it has none."""
         return namespace_path(os.path.dirname(self._folder), uid)
 
+    def link(self, uid: str) -> str:
+        """Return the name of the host's end of a pod's link."""
+        return link_name(os.path.join(self._folder, uid, _FILE))
+
     async def attach(
         self,
         uid: str,
@@ -58,6 +66,7 @@ class PodNetworks:
         """Create a namespace without a link to the node, which no packet can enter or leave."""
         path = os.path.join(self._folder, uid, _FILE)
         os.makedirs(os.path.dirname(path), exist_ok=True)
+        Path(self._folder, uid, _LINKED).unlink(missing_ok=True)
         linux.unshare(linux.CLONE_NEWNET)
         with Netlink() as inside:
             inside.set_up(LOOPBACK)
@@ -74,22 +83,42 @@ class PodNetworks:
         """
         path = os.path.join(self._folder, uid, _FILE)
         os.makedirs(os.path.dirname(path), exist_ok=True)
-        name = link_name(path)
+        self._connect(uid, addresses, partial(linux.unshare, linux.CLONE_NEWNET), is_new=True)
+        sysctl.write(sysctl.having(sysctl.NETWORK, sysctls))
+        Path(self._folder, uid, _LINKED).touch()
+        namespaces.hold(path)
+
+    async def reconnect(self, uid: str, addresses: Sequence[str]) -> bool:
+        """Restore a pod's link and routes. Return False if it should have none. Raises OSError."""
+        if not (path := self.path(uid)):
+            return False
+        is_deleted = not _has_link(self.link(uid))
+        if is_deleted and not Path(self._folder, uid, _LINKED).exists():
+            return False
+        enter = partial(linux.setns, path)
+        await namespaces.apart(partial(self._connect, uid, addresses, enter, is_new=is_deleted))
+        return True
+
+    def _connect(
+        self, uid: str, addresses: Sequence[str], enter: Callable[[], None], *, is_new: bool
+    ) -> None:
+        """Configure a new or existing link. `enter` moves this thread to the pod's namespace."""
+        name = self.link(uid)
+        ways = list(zip(addresses, self._gateways, strict=False))
         node = os.open(namespaces.OWN, os.O_RDONLY | os.O_CLOEXEC)
         try:
             with Netlink() as outside:
-                linux.unshare(linux.CLONE_NEWNET)
+                enter()
                 with Netlink() as inside:
-                    inside.add_pair(LINK, name, node, self._mtu)
-                    ways = list(zip(addresses, self._gateways, strict=False))
+                    if is_new:
+                        inside.add_pair(LINK, name, node, self._mtu)
+                        outside.set_up(outside.index(name))
+                        _wire_pod(inside, ways)
                     _wire_node(outside, name, ways)
-                    _wire_pod(inside, ways)
                     if any(ip_families.of(address) == IPV6 for address in addresses):
                         _introduce(outside, name, inside, ways)
         finally:
             os.close(node)
-        sysctl.write(sysctl.having(sysctl.NETWORK, sysctls))
-        namespaces.hold(path)
 
     async def detach(self, uid: str) -> None:
         path = os.path.join(self._folder, uid, _FILE)
@@ -126,6 +155,17 @@ def gateway(pod_cidr: str) -> str:
 def link_name(path: str) -> str:
     """Return a unique name for a pod's host-side veth interface, within 15 characters."""
     return PREFIX + hashlib.sha256(os.path.abspath(path).encode()).hexdigest()[:12]
+
+
+def _has_link(name: str) -> bool:
+    try:
+        with Netlink() as node:
+            node.index(name)
+    except OSError as error:
+        if error.errno != errno.ENODEV:
+            raise
+        return False
+    return True
 
 
 def _wire_node(node: Netlink, name: str, ways: Sequence[tuple[str, str]]) -> None:

@@ -7,6 +7,7 @@ forwarding and masquerading rules.
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import logging
 import os
@@ -17,7 +18,7 @@ from itertools import product
 
 from actors import state_files
 from cluster.engine.sandboxes.pod_networks import gateways
-from cluster.kubelet.network import firewall, overlay
+from cluster.kubelet.network import firewall, overlay, policy_routing
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4
 from cluster.netfilter import (
@@ -30,6 +31,7 @@ from cluster.netfilter import (
 )
 from cluster.netfilter.families import V6
 from cluster.netfilter.host_routes import REJECTED
+from cluster.netfilter.routing import TableRoute
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 
 log = logging.getLogger(__name__)
@@ -37,6 +39,7 @@ log = logging.getLogger(__name__)
 RECORD = "network.json"
 _FORWARDING = "/proc/sys/net/ipv4/ip_forward"
 _FORWARDING_IPV6 = "/proc/sys/net/ipv6/conf/all/forwarding"
+_LINK_FORWARDING = "/proc/sys/net/ipv4/conf/{}/forwarding"
 _LISTENING = "/proc/sys/net/ipv6/conf/{}/accept_ra"
 MTU = 1500
 """The MTU assumed for a host without a default route."""
@@ -123,17 +126,46 @@ def set_up(data_dir: str, wanted: NodeNetwork) -> None:
     if previous := recorded(data_dir):
         forget_faults(previous)  # A killed kubelet leaves the inactive rules of its faults.
     state_files.write_record(os.path.join(data_dir, RECORD), asdict(wanted))
-    with Netlink() as node:
-        for address in filter(None, (*gateways(wanted.pod_cidr), wanted.name_server)):
-            node.add_address(address, LOOPBACK)
-        for route in wanted.routes:
-            node.add_route(route)
-    _write(_FORWARDING, "1")
-    if V6 in families.each(wanted.pod_cidr):
-        _forward_ipv6()
+    restore(wanted, ())
     if not command.has_nft():
         log.warning("%s: install nftables", _NO_EGRESS)
     restore_rules(wanted)
+
+
+def restore(node: NodeNetwork, routes: Sequence[TableRoute]) -> set[str]:
+    """Enable forwarding, and add the node's addresses and routes that `routes` lacks.
+
+    Returns the names of the parts that were missing. Raises OSError.
+    """
+    present = {(route.to, route.kind, route.metric) for route in routes}
+    restored = set()
+    with Netlink() as host:
+        for address in filter(None, (*gateways(node.pod_cidr), node.name_server)):
+            if (ipaddress.ip_network(address), "local", 0) not in present:
+                host.add_address(address, LOOPBACK)
+                restored.add("the node's addresses")
+        for route in node.routes:
+            if (ipaddress.ip_network(route.to), route.kind, route.metric) not in present:
+                host.add_route(route)
+                restored.add("the node's routes")
+    if _read(_FORWARDING) == "0":
+        _write(_FORWARDING, "1")
+        restored.add("net.ipv4.ip_forward")
+    if V6 in families.each(node.pod_cidr) and _read(_FORWARDING_IPV6) == "0":
+        _forward_ipv6()
+        restored.add("net.ipv6.conf.all.forwarding")
+    return restored
+
+
+def uplinks_without_forwarding(routes: Sequence[TableRoute]) -> list[str]:
+    """Return the links with a default IPv4 route whose own setting turns forwarding off."""
+    defaults = (route for route in routes if route.to.version == 4 and not route.to.prefixlen)
+    links = []
+    for link in sorted({route.link for route in defaults if route.link}):
+        with contextlib.suppress(FileNotFoundError):  # The link has just been removed.
+            if _read(_LINK_FORWARDING.format(link)) == "0":
+                links.append(link)
+    return links
 
 
 def _forward_ipv6() -> None:
@@ -141,8 +173,6 @@ def _forward_ipv6() -> None:
 
     By default, the kernel ignores router advertisements once forwarding is on.
     """
-    if _read(_FORWARDING_IPV6) == "1":
-        return
     ways_out = {route.link for route in host_routes.table_ipv6() if route.is_advertised}
     for link in ways_out:
         if _read(accepting := _LISTENING.format(link)) == "1":
@@ -181,6 +211,7 @@ def clear(data_dir: str) -> None:
         for address in gateways(known.pod_cidr):
             node.remove_address(address, LOOPBACK)
         if not _has_other_nodes(known):
+            policy_routing.clear(known.cluster_cidr)
             neighbours.set_proxied((), known.load_balancers)
             if known.name_server:
                 node.remove_address(known.name_server, LOOPBACK)
@@ -224,11 +255,12 @@ def _clean_up(function: str, tables: Sequence[str]) -> None:
 def _has_other_nodes(gone: NodeNetwork) -> bool:
     """Whether the host runs another node of this cluster.
 
-    Such a node is detected by the "unreachable" route for its pod CIDR.
+    Such a node is detected by the "unreachable" route for its pod CIDR. An administrator's route
+    that rejects a larger block does not count.
     """
     inside = ip_families.among(gone.cluster_cidr, IPV4)
     refused = [route.to for route in host_routes.table() if route.link == REJECTED]
-    return any(to.overlaps(ipaddress.IPv4Network(own)) for to in refused for own in inside)
+    return any(to.subnet_of(ipaddress.IPv4Network(own)) for to in refused for own in inside)
 
 
 def restore_rules(node: NodeNetwork) -> None:

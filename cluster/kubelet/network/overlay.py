@@ -7,20 +7,23 @@ each Node object. A peer's MAC address is computed from its host address.
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import errno
 import logging
 import socket
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import ip_network
 from typing import Any
 
 from actors.component import Config, Health
 from actors.seams import Seams
 from actors.settings import read
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from cluster.client import Client, ClientConfig, Informer
 from cluster.engine.sandboxes.pod_networks import PREFIX, gateway, gateways
 from cluster.machinery import ip_families
-from cluster.netfilter import interfaces
+from cluster.netfilter import interfaces, routing
 from cluster.netfilter.rtnetlink import Netlink, Route
 
 log = logging.getLogger(__name__)
@@ -35,7 +38,8 @@ The relay has loopback's broadcast address, because the kernel passes a packet f
 address directly to a VXLAN link, or drops the packet.
 """
 _SIMULATED = "raykube.dev/fleet"
-_RETRY_S = 5.0
+CHECK_PERIOD_S = 5.0
+"""How often a node asks the kernel whether the host's network has changed."""
 
 
 def far_ends(nodes: Iterable[dict[str, Any]], machine: str) -> dict[str, str]:
@@ -66,6 +70,8 @@ class OverlaySettings:
     """The node's pod CIDRs, one per IP family."""
     number: int
     """Distinguishes the overlays of clusters that share hosts."""
+    port: int = PORT
+    """The UDP port of all hosts."""
     relayed: bool = False
     """Whether the node has its own namespaces. `machine` is then the node's address."""
 
@@ -87,8 +93,8 @@ class Overlay:
         self._seams, self._machine = seams, settings.machine
         self._gateways = gateways(settings.pod_cidr)
         self._name = link_name(settings.number)
-        self._relayed = settings.relayed
-        make_link(self._name, settings.number, self._machine, relayed=self._relayed)
+        self._settings = settings
+        self._make_link()
         self._client = Client(ClientConfig.from_dict(settings.client), seams, "raykube-overlay")
         self._nodes = Informer(self._client, "nodes", label_selector=f"!{_SIMULATED}")
         self._nodes.subscribe(lambda *_: self._changed.set())
@@ -96,25 +102,45 @@ class Overlay:
         self._tasks = Tasks(seams.clock)
         self._tasks.keep("overlay", self._run)
 
+    def _make_link(self) -> None:
+        own = self._settings
+        make_link(self._name, own.number, own.machine, port=own.port, relayed=own.relayed)
+
     async def _run(self) -> None:
         await self._nodes.synced()
-        while True:
-            self._changed.clear()
-            wanted = far_ends(self._nodes.list(), self._machine)
-            try:
-                self._apply(wanted)
-                self._problem = ""
-            except OSError as error:
-                self._problem = f"routes to other hosts: {error}"
-                log.warning(self._problem)
-                await self._seams.clock.sleep(_RETRY_S)
-                continue
-            await self._changed.wait()
+        self._changed.set()
+        with contextlib.closing(routing.Changes()) as host_changes:
+            while True:
+                try:
+                    await self._reconcile(has_host_changed=host_changes.take())
+                    self._problem = ""
+                except OSError as error:
+                    self._problem = f"routes to other hosts: {error}"
+                    log.warning(self._problem)
+                    await self._seams.clock.sleep(CHECK_PERIOD_S)
+                    continue
+                with contextlib.suppress(TimeoutError):
+                    await wait_for(self._changed.wait(), CHECK_PERIOD_S)
 
-    def _apply(self, wanted: dict[str, str]) -> None:
-        if wanted != self._known:
-            lead(self._name, self._gateways, self._known, wanted, relayed=self._relayed)
-            self._known = wanted
+    async def _reconcile(self, *, has_host_changed: bool) -> None:
+        must_apply = bool(self._problem)
+        if has_host_changed and not must_apply and not await asyncio.to_thread(self._is_intact):
+            log.warning("restoring %s and its routes after a change to the host", self._name)
+            must_apply = True
+        if not must_apply and not self._changed.is_set():
+            return
+        self._changed.clear()
+        peers = far_ends(self._nodes.list(), self._machine)
+        if must_apply or peers != self._known:
+            own = self._settings
+            self._make_link()
+            lead(self._name, self._gateways, self._known, peers, port=own.port, relayed=own.relayed)
+            self._known = peers
+
+    def _is_intact(self) -> bool:
+        """Check the routes, which the kernel also deletes when the link goes down."""
+        routed = {route.to for route in routing.routes() if route.link == self._name}
+        return routed.issuperset(ip_network(pods, strict=False) for pods in self._known)
 
     async def stop(self) -> None:
         """Stop the component. The routes are kept, because pods outlive their node's actor."""
@@ -135,6 +161,7 @@ def lead(
     known: Mapping[str, str],
     wanted: Mapping[str, str],
     *,
+    port: int = PORT,
     relayed: bool = False,
 ) -> None:
     """Update the overlay's routes and peers from `known` to `wanted`. Raises OSError.
@@ -148,7 +175,7 @@ def lead(
             own.remove_route(_route(pods, index, gateways))
         for pods, machine in wanted.items():
             hardware = hardware_address(machine)
-            own.add_vxlan_peer(hardware, RELAY if relayed else (machine, PORT), index)
+            own.add_vxlan_peer(hardware, RELAY if relayed else (machine, port), index)
             own.add_neighbour(gateway(pods), hardware, index)
             own.add_route(_route(pods, index, gateways))
 
@@ -162,15 +189,24 @@ def link_name(number: int) -> str:
     return f"{PREFIX}over{number}"
 
 
-def make_link(name: str, number: int, machine: str, *, relayed: bool = False) -> None:
-    """Create the VXLAN link, which the nodes of a host share. Raises OSError."""
+def make_link(
+    name: str, number: int, machine: str, *, port: int = PORT, relayed: bool = False
+) -> None:
+    """Create the VXLAN link, which the nodes of a host share, and bring it up. Raises OSError."""
+    source = RELAYED_LINK[0] if relayed else machine
     with Netlink() as own:
         try:
-            own.add_overlay(name, number, PORT, RELAYED_LINK[0] if relayed else machine)
+            own.add_overlay(name, number, port, source, hardware_address(machine))
         except FileExistsError:
-            return
-        index = own.index(name)
-        own.set_hardware_address(index, hardware_address(machine))
+            if own.overlay_port(name) != port:  # The host was down when the cluster was stopped.
+                own.remove_link(name)
+                own.add_overlay(name, number, port, source, hardware_address(machine))
         if relayed:  # No network card computes the checksums of packets that go to a process.
             interfaces.disable_checksum_offload(name)
-        own.set_up(index)
+        try:
+            own.set_up(own.index(name))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
+            text = f"UDP port {port} is in use: choose another with `raykube up --overlay-port`"
+            raise OSError(error.errno, text) from None

@@ -11,11 +11,10 @@ from cluster.engine.interface.containers import Mount, SandboxFailure
 from cluster.kubelet.pods import user_ranges
 from cluster.machinery import ip_families
 from cluster.machinery.meta import Object
+from cluster.netfilter import host_resolver
 
 _FIRST_HOST = 2  # .1 is the node itself.
 _HOSTNAME_LENGTH_MAX = 64
-RESOLVERS = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
-"""With systemd-resolved, the first file names a loopback address that pods cannot reach."""
 
 
 class AddressesExhausted(Exception):
@@ -37,7 +36,7 @@ class Sandboxes:
         node_ips: Sequence[str],
         cluster_dns: str,
         domain: str,
-        resolvers: Sequence[str] = RESOLVERS,
+        resolvers: Sequence[str] = host_resolver.FILES,
     ) -> None:
         """Load the saved pod addresses.
 
@@ -234,7 +233,7 @@ def resolv_conf(pod: Object, dns: str, domain: str, host: str) -> str:
     policy = spec.get("dnsPolicy") or "ClusterFirst"
     if policy == "ClusterFirst" and spec.get("hostNetwork"):
         policy = "Default"
-    servers, searches, options = _parse_resolv_conf(host)
+    servers, searches, options = host_resolver.parse(host)
     if policy == "None":
         servers, searches, options = [], [], []
     elif policy in ("ClusterFirst", "ClusterFirstWithHostNet"):
@@ -257,7 +256,7 @@ def resolv_conf(pod: Object, dns: str, domain: str, host: str) -> str:
 def usable_resolver(texts: Sequence[str]) -> str:
     """Return the first resolv.conf text with a non-loopback server, or else the first text."""
     for text in texts:
-        servers, _, _ = _parse_resolv_conf(text)
+        servers, _, _ = host_resolver.parse(text)
         if not all(_is_loopback(server) for server in servers):
             return text
     return texts[0] if texts else ""
@@ -268,18 +267,3 @@ def _is_loopback(server: str) -> bool:
         return ipaddress.ip_address(server).is_loopback
     except ValueError:
         return False
-
-
-def _parse_resolv_conf(text: str) -> tuple[list[str], list[str], list[str]]:
-    servers: list[str] = []
-    searches: list[str] = []
-    options: list[str] = []
-    for line in text.splitlines():
-        keyword, *values = line.split() or [""]
-        if keyword == "nameserver":
-            servers += values[:1]
-        elif keyword == "search":
-            searches = values
-        elif keyword == "options":
-            options += values
-    return servers, searches, options

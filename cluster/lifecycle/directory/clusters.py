@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 import os
 import re
 import shutil
@@ -17,6 +16,7 @@ from typing import Any
 from actors import files, ports, replica, state_files
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
 from cluster.compose.layout import LOCALHOST_API
+from cluster.kubelet.network import used_ranges
 from cluster.lifecycle import intents
 from cluster.lifecycle.directory import spec_file, state
 from cluster.lifecycle.errors import (
@@ -28,7 +28,6 @@ from cluster.lifecycle.errors import (
 )
 from cluster.lifecycle.hosts import ranges
 from cluster.lifecycle.progress import Progress
-from cluster.netfilter import host_routes
 from cluster.rootless import namespaces
 
 _LEFT_S = 5.0
@@ -87,16 +86,12 @@ def create(
         if name in names() or not all(map(_is_leftover, folder(name).glob("*"))):
             raise exists_error(name)
         below_10 = counts.get("pod_networks", False) and not counts.get("cluster_cidr")
-        try:
-            network, port = free_addresses(below_10=below_10)
-        except LifecycleError:
-            if os.geteuid() == 0:
-                raise
-            network, port = free_addresses(below_10=False)  # The host's routes will not change.
+        network, port = free_addresses(below_10=below_10)
         cluster = ClusterSpec(name, str(folder(name)), network, api_port=api_port or port, **counts)
         if api_port:
             cluster = replace(cluster, ports={LOCALHOST_API: api_port})
-        ranges.check_free(cluster)
+        if cluster.cluster_cidr:
+            ranges.check_free(cluster, used_ranges.of_host())
         shutil.rmtree(folder(name), ignore_errors=True)
         state_files.make_directory(folder(name))
         on_created(cluster.folder)
@@ -228,8 +223,8 @@ def free_addresses(*, below_10: bool) -> tuple[int, int]:
     """Return an unused network number and API server port for a new cluster. Raises
     LifecycleError.
 
-    The network number selects the cluster's address ranges. Both values stay reserved until
-    `release`.
+    The network number selects the cluster's address ranges. With `below_10`, ranges in 10.0.0.0/8
+    that the host does not use are preferred. Both values stay reserved until `release`.
     """
     if given := os.environ.get(ADDRESSES):
         network, port = map(int, given.split())
@@ -258,16 +253,12 @@ def networks_of(directories: Iterable[Path]) -> set[int]:
 
 def _free_network(*, below_10: bool) -> int:
     taken = networks_of(home().glob("*"))
-    routed = [route.to for route in host_routes.table() if route.to.prefixlen]
-    for network in NETWORKS:
-        own = ipaddress.ip_network(f"10.{network}.0.0/15")
-        if below_10 and any(own.overlaps(other) for other in routed):
-            continue
+    for network in ranges.by_preference(NETWORKS, used_ranges.of_host() if below_10 else []):
         if network not in taken and _reserve(network):
             if not _in_use(network):
                 return network
             release(network)
-    hint = FREE_A_NETWORK + ", or use `--pod-network host`" * below_10
+    hint = FREE_A_NETWORK
     raise LifecycleError("this host has no free address range for another cluster", hint=hint)
 
 

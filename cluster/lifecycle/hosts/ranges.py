@@ -1,23 +1,26 @@
-"""Validates `raykube up --cluster-cidr` and `--service-cluster-ip-range`, single or dual-stack."""
+"""Chooses and validates a cluster's pod and Service ranges, single or dual-stack."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from itertools import combinations
 
 from cluster.compose import ClusterSpec
-from cluster.kubelet.network import availability
+from cluster.kubelet.network import availability, used_ranges
+from cluster.kubelet.network.used_ranges import Use
 from cluster.lifecycle.errors import InvalidRequest
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4, IPV6
-from cluster.netfilter import host_routes
 
 Network = IPv4Network | IPv6Network
 _PODS, _SERVICES = "--cluster-cidr", "--service-cluster-ip-range"
 _HINT = (
     f"for example {_PODS} 10.244.0.0/16,fd00:10:244::/112 {_SERVICES} 10.96.0.0/16,fd00:10:96::/112"
 )
+_SPARE = (*(f"172.{octet}.0.0/15" for octet in range(28, 17, -2)), "198.18.0.0/15")
+"""For hosts that use all of 10.0.0.0/8. Docker starts at 172.17, and AWS's default is 172.31."""
 _NODE_BITS = 8
 """Number of host bits in a node's pod CIDR."""
 _SERVICE_MASKS = {4: range(16, 25), 6: range(64, 121)}
@@ -84,12 +87,42 @@ def check_room(cluster: ClusterSpec) -> None:
         raise InvalidRequest(str(error), hint="add fewer nodes") from None
 
 
-def check_free(cluster: ClusterSpec) -> None:
-    """Raise LifecycleError if the cluster's ranges overlap a route of this host."""
-    there = [str(route.to) for route in host_routes.table() if route.to.prefixlen]
-    there += [str(route.to) for route in host_routes.table_ipv6() if route.to.prefixlen]
+def check_free(cluster: ClusterSpec, uses: Sequence[Use], host: str = "this host") -> None:
+    """Raise LifecycleError if the ranges that the user has given overlap what a host uses.
+
+    Only the user can know which part of a summary route is free, so such a route is no obstacle.
+    """
     for own in ip_families.each(f"{cluster.cluster_cidr},{cluster.service_cluster_ip_range}"):
-        for other in there:
-            if _overlap([own, other]):
-                text = f"{own}: this host has a route to {other} already"
+        for use in used_ranges.overlapping(own, uses):
+            if not use.is_summary or ip_network(own).prefixlen <= use.network.prefixlen:
+                text = f"{own}: {host} has {use.description} already"
                 raise InvalidRequest(text, hint="choose other ranges")
+
+
+def by_preference(networks: Sequence[int], uses: Sequence[Use]) -> list[int]:
+    """Sort network numbers: unused default ranges first, then those only in a summary route."""
+
+    def rank(network: int) -> tuple[bool, bool]:
+        conflicts = used_ranges.overlapping(f"10.{network}.0.0/15", uses)
+        return bool(conflicts), not all(use.is_summary for use in conflicts)
+
+    return sorted(networks, key=rank)
+
+
+def avoiding(cluster: ClusterSpec, uses: Sequence[Use]) -> ClusterSpec:
+    """Give a cluster spare ranges if its default ranges are in use. Raises LifecycleError."""
+    conflicts = used_ranges.overlapping(cluster.inside, uses)
+    if not conflicts:
+        return cluster
+    # Clusters that start concurrently have different numbers, and so try different ranges first.
+    first = cluster.network // 2 % len(_SPARE)
+    for spare in (*_SPARE[first:], *_SPARE[:first]):
+        if not used_ranges.overlapping(spare, uses):
+            pods, services = map(str, ip_network(spare).subnets())
+            return replace(cluster, cluster_cidr=pods, service_cluster_ip_range=services)
+    if cluster.node_namespaces and all(use.is_summary for use in conflicts):
+        return cluster  # Nodes in their own namespaces take no address from their hosts.
+    text = f"no address range is free for pods: a host has {conflicts[0].description}"
+    raise InvalidRequest(
+        text, hint=f"name ranges that your network does not use, with {_PODS} and {_SERVICES}"
+    )

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from actors.placement import Machine
-from cluster.compose import ClusterSpec, layout, usual_ports
-from cluster.lifecycle.directory import clusters
+from actors.state_files import DamagedFile
+from cluster.compose import ClusterSpec, copies, layout, usual_ports
+from cluster.kubelet.network import used_ranges
+from cluster.kubelet.network.used_ranges import Use
+from cluster.lifecycle.directory import clusters, spec_file
 from cluster.lifecycle.errors import AlreadyExists, LifecycleError
-from cluster.lifecycle.hosts import host_cleanup
-from cluster.netfilter import host_routes
+from cluster.lifecycle.hosts import host_cleanup, ranges
+from cluster.machinery import ip_families
 
 
 def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterSpec:
@@ -32,44 +36,48 @@ def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterS
             text = f"{cluster.folder} exists on {host.address}, and is not a cluster's directory"
             raise AlreadyExists(text, hint="choose another --name or RAYKUBE_HOME")
     ray_host.ask_each(others, f"{host_cleanup.__name__}:remove_cluster", cluster.folder)
-    if len(used) == 1:
-        return cluster
-    below_10 = cluster.pod_networks and not cluster.cluster_cidr
-    taken = ray_host.ask_each(used, f"{__name__}:networks", cluster.folder, below_10)
-    if cluster.node_namespaces and set(clusters.NETWORKS) <= set().union(*taken):
-        # The hosts route all of 10.0.0.0/8. Namespaces can reuse any part that has no Ray host.
-        taken = ray_host.ask_each(used, f"{__name__}:networks", cluster.folder, False)
-        taken.append(_routed(ipaddress.IPv4Network(machine.address) for machine in used))
-    network = free_network(cluster.network, {each for there in taken for each in there})
-    return replace(cluster, network=network)
+    uses: list[Use] = []
+    if cluster.cluster_cidr:
+        remote = ray_host.ask_each(others, f"{used_ranges.__name__}:of_host")
+        for host, of_host in zip(others, remote, strict=True):
+            ranges.check_free(cluster, of_host, host.address)
+    elif cluster.pod_networks:
+        uses = addresses_in_use(cluster.folder)
+        for of_host in ray_host.ask_each(others, f"{__name__}:addresses_in_use", cluster.folder):
+            uses += of_host
+    if len(used) > 1:
+        taken = ray_host.ask_each(used, f"{__name__}:networks", cluster.folder)
+        cluster = replace(cluster, network=free_network(cluster.network, set().union(*taken), uses))
+    return ranges.avoiding(cluster, uses)
 
 
-def free_network(own: int, taken: set[int]) -> int:
-    """Return a free network, preferring `own`. Raises LifecycleError."""
-    for network in (own, *clusters.NETWORKS):
+def free_network(own: int, taken: set[int], uses: Sequence[Use] = ()) -> int:
+    """Return a free network, preferring unused ranges and then `own`. Raises LifecycleError."""
+    for network in ranges.by_preference((own, *clusters.NETWORKS), uses):
         if network not in taken:
             return network
     hint = clusters.FREE_A_NETWORK
     raise LifecycleError("these hosts have no free address range for another cluster", hint=hint)
 
 
-def networks(folder: str, below_10: bool) -> list[int]:
-    """Return the networks of this host's other clusters, whether running or stopped.
-
-    With `below_10`, also include the networks in 10.0.0.0/8 for which this host has a route.
-    """
-    siblings = [each for each in Path(folder).parent.glob("*") if each != Path(folder)]
-    routed = _routed(route.to for route in host_routes.table()) if below_10 else []
-    return [*sorted(clusters.networks_of(siblings)), *routed]
+def networks(folder: str) -> list[int]:
+    """Return the networks of this host's other clusters, whether running or stopped."""
+    return sorted(clusters.networks_of(_siblings(folder)))
 
 
-def _routed(ranges: Iterable[ipaddress.IPv4Network]) -> list[int]:
-    found = [each for each in ranges if each.prefixlen]
-    return [
-        network
-        for network in clusters.NETWORKS
-        if any(ipaddress.ip_network(f"10.{network}.0.0/15").overlaps(each) for each in found)
-    ]
+def addresses_in_use(folder: str) -> list[Use]:
+    """Return what this host uses, including the ranges of stopped clusters, which lack routes."""
+    uses = used_ranges.of_host()
+    for directory in _siblings(folder):
+        with contextlib.suppress(OSError, DamagedFile, LifecycleError):
+            other = spec_file.read(Path(copies.best(str(directory))))
+            for each in ip_families.each(other.inside):
+                uses.append(Use(ipaddress.ip_network(each), f"the cluster {other.name}"))
+    return uses
+
+
+def _siblings(folder: str) -> list[Path]:
+    return [each for each in Path(folder).parent.glob("*") if each != Path(folder)]
 
 
 def with_ports(

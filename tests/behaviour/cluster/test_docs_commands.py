@@ -93,6 +93,7 @@ ELSEWHERE = {
         "source <(raykube completion bash)",
         "raykube completion fish | source",
     ],
+    "tests/behaviour/hosts/test_changing_networks.py": ["raykube doctor --pods"],
     "tests/behaviour/hosts/test_first_use.py": ["scripts/run", "raykube install-helpers"],
     "tests/release/install.sh": ["uv tool install .", "raykube demo", "raykube examples"],
     "tests/behaviour/cluster/test_lifecycle.py": [

@@ -24,7 +24,7 @@ from actors.seams import system_seams
 from campaigns.kubelets.campaign import Kills, Outcome, until
 from campaigns.kubelets.process import KubeletProcess
 from cluster.client import Client, ClientConfig
-from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
+from cluster.compose.cluster_spec import ClusterSpec
 from cluster.engine.sandboxes.pod_networks import gateway
 from cluster.kubelet.runtimes.reap import reap
 from cluster.lifecycle.directory import spec_file
@@ -52,7 +52,7 @@ def config(folder: Path, spec: ClusterSpec, servers: tuple[str, ...]) -> dict[st
         "data_dir": str(folder / "data"),
         "pod_cidr": pods,
         "cluster_dns": spec.dns_address,
-        "cluster_domain": DOMAIN,
+        "cluster_domain": ClusterSpec.cluster_domain,
         "tls": identity,
         **spec.kubelet_network(),
     }

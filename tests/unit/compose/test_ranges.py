@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import os
+from ipaddress import ip_network
+from pathlib import Path
+
 import pytest
 
 from actors.placement import Machine
 from cluster import compose
 from cluster.compose import ClusterSpec
+from cluster.kubelet.network.used_ranges import Use, of_host, of_routes
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import ranges
-from cluster.netfilter import host_routes
+from cluster.netfilter import host_resolver, routing
+from cluster.netfilter.routing import TableRoute
 
 PODS, SERVICES = "10.244.0.0/16,fd00:10:244::/112", "10.96.0.0/16,fd00:10:96::/112"
 
@@ -50,18 +56,49 @@ def test_ranges_are_rejected_without_pod_networks() -> None:
         wanted("10.1.0.0/16", "10.2.0.0/16", pod_networks=False)
 
 
-def test_ranges_that_conflict_with_host_routes_are_rejected(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def routes(*destinations: str, table: int = 254) -> list[Use]:
+    return [*of_routes(TableRoute(ip_network(to), "eth0", table) for to in destinations)]
+
+
+def test_ranges_that_conflict_with_host_routes_are_rejected() -> None:
     cluster = ClusterSpec("a", "/a", 16, cluster_cidr=PODS, service_cluster_ip_range=SERVICES)
-    monkeypatch.setattr(host_routes, "table", list)
-    line = f"{'fd0000100096':0<32} 40 {'0' * 32} 00 {'0' * 32} 100 1 0 0 eth0"
-    there = [host_routes._parse_ipv6(line.split())]
-    monkeypatch.setattr(host_routes, "table_ipv6", list)
-    ranges.check_free(cluster)
-    monkeypatch.setattr(host_routes, "table_ipv6", lambda: there)
+    ranges.check_free(cluster, routes("0.0.0.0/0", "0.0.0.0/1", "10.0.0.0/8"))
     with pytest.raises(LifecycleError, match="has a route to fd00:10:96::/64 already"):
-        ranges.check_free(cluster)
+        ranges.check_free(cluster, routes("fd00:10:96::/64"))
+    with pytest.raises(LifecycleError, match="/24 in table 52"):
+        ranges.check_free(cluster, routes("10.96.3.0/24", table=52))
+
+
+def test_default_ranges_avoid_name_servers_proxies_and_outer_services(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "resolv.conf").write_text("nameserver 10.17.0.10\nnameserver fe80::1%eth0\n")
+    monkeypatch.setattr(host_resolver, "FILES", [tmp_path / "resolv.conf"])
+    monkeypatch.setattr(routing, "routes", list)
+    environment = {"https_proxy": "http://10.18.0.1:3128", "KUBERNETES_SERVICE_HOST": "10.21.0.1"}
+    monkeypatch.setattr(os, "environ", environment)
+    for uses in (of_host(), of_host() + routes("10.0.0.0/8")):
+        assert ranges.by_preference(range(16, 30, 2), uses)[0] == 22
+
+
+def test_a_host_that_routes_all_default_ranges_gets_spare_ranges() -> None:
+    cluster = ClusterSpec("a", "/a", 16, pod_networks=True)
+    assert ranges.avoiding(cluster, routes("0.0.0.0/1", "10.18.0.0/16")) == cluster
+    private = routes("10.0.0.0/8", "172.16.0.0/12")
+    assert ranges.avoiding(cluster, private).inside == "198.18.0.0/16,198.19.0.0/16"
+    with pytest.raises(LifecycleError, match="a host has a route to 10") as refusal:
+        ranges.avoiding(cluster, private + routes("198.18.0.0/16"))
+    assert "--cluster-cidr" in refusal.value.hint
+
+
+def test_the_domain_and_the_overlay_port_reach_their_components() -> None:
+    cluster = ClusterSpec("a", "/a", 16, pod_networks=True, cluster_domain="in", overlay_port=4799)
+    hosts = [Machine(f"192.0.2.{number}", number, number, {}) for number in "12"]
+    actors = compose.plan(cluster, hosts).actors
+    configs = {c.class_path.partition(":")[2]: c.config for a in actors for c in a.components}
+    assert configs["Overlay"]["port"] == 4799
+    assert configs["Kubelet"]["cluster_domain"] == configs["DnsServer"]["domain"] == "in"
+    assert "cluster.local" not in str(configs)
 
 
 def test_a_dual_stack_cluster_gives_each_part_the_ranges_of_both_families() -> None:

@@ -6,6 +6,7 @@ import asyncio
 import socket
 from collections import Counter
 from collections.abc import Awaitable
+from pathlib import Path
 from typing import Any
 
 import dnslib
@@ -17,7 +18,8 @@ from actors.seams import system_seams
 from cluster.dns import zone
 from cluster.dns.faults import DnsFaults
 from cluster.dns.server import DnsServer, Responder
-from cluster.dns.upstream import Upstream, servers_of
+from cluster.dns.upstream import HostUpstream, NoAnswer, Upstream
+from cluster.netfilter import host_resolver
 
 HOST = "127.77.0.10"
 
@@ -210,4 +212,66 @@ def test_malformed_packets_get_no_response() -> None:
 
 
 def test_servers_are_read_from_resolv_conf() -> None:
-    assert servers_of("# x\nnameserver 1.2.3.4\nsearch a\nnameserver ::1\n") == ["1.2.3.4", "::1"]
+    text = "# x\nnameserver 1.2.3.4\nsearch a\nnameserver ::1\n"
+    assert host_resolver.parse(text)[0] == ["1.2.3.4", "::1"]
+
+
+def encoded(name: str) -> bytes:
+    return bytes(dnslib.DNSRecord.question(name).pack())
+
+
+def test_queries_follow_the_hosts_name_servers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = tmp_path / "resolv.conf"
+    monkeypatch.setattr(host_resolver, "FILE", file)
+    monkeypatch.setattr("cluster.dns.upstream.REREAD_S", 0)
+
+    async def test() -> None:
+        upstream = HostUpstream(system_seams(), ())
+        query = encoded("db.ns.svc.cluster.local")
+        with pytest.raises(NoAnswer):
+            await upstream.ask(query, tcp=False)
+        for count in (1, 2):
+            server = await served(many(count), [])
+            file.write_text(f"nameserver ty:po\nnameserver {server.address}\n")
+            assert len(dnslib.DNSRecord.parse(await upstream.ask(query, tcp=False)).rr) == count
+            await server.stop()
+
+    run(test())
+
+
+@pytest.mark.needs("ipv6")
+def test_a_name_server_can_have_an_ipv6_address() -> None:
+    async def test() -> None:
+        seams = system_seams()
+        server = DnsServer()
+        await server._listen(seams, "::1", 0, Responder(lambda: many(1), Upstream(seams, [])))
+        upstream = Upstream(seams, [str(server.address), "::1"])
+        for tcp in (False, True):
+            reply = await upstream.ask(encoded("db.ns.svc.cluster.local"), tcp=tcp)
+            assert addresses(dnslib.DNSRecord.parse(reply)) == ["127.8.0.1"]
+        await server.stop()
+
+    run(test())
+
+
+def test_only_unknown_services_fall_through_to_an_outer_cluster() -> None:
+    async def lookup(inner: zone.Zone, servers: list[str], *, fallthrough: bool = True) -> Any:
+        upstream = Upstream(system_seams(), servers)
+        responder = Responder(lambda: inner, upstream, fallthrough=fallthrough)
+        query = encoded("db.ns.svc.cluster.local")
+        reply = dnslib.DNSRecord.parse(await responder.respond(query, tcp=False))
+        return addresses(reply) or dnslib.RCODE[reply.header.rcode]
+
+    async def test() -> None:
+        outer = await served(many(1), [])
+        servers = [str(outer.address)]
+        empty = zone.build([], [], "cluster.local")
+        assert await lookup(empty, servers) == ["127.8.0.1"]
+        assert await lookup(empty, servers, fallthrough=False) == "NXDOMAIN"
+        assert await lookup(many(0), servers) == "NXDOMAIN"  # Our Service has no endpoints yet.
+        assert await lookup(empty, []) == "NXDOMAIN"
+        await outer.stop()
+
+    run(test())

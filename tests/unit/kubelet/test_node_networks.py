@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import socket
 import subprocess
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from importlib import import_module
@@ -18,6 +19,7 @@ from typing import Any
 import pytest
 from patience import eventually, seconds
 
+from actors.seams import system_seams
 from cluster.engine.interface.containers import ContainerSpec, PodSandbox
 from cluster.engine.runtime import ProcessRuntime
 from cluster.engine.sandboxes import namespaces
@@ -25,8 +27,17 @@ from cluster.engine.sandboxes.pod_networks import PodNetworks, gateways, release
 from cluster.engine.system import linux
 from cluster.kubelet.network import node_network, overlay
 from cluster.kubelet.network.node_network import NodeNetwork
+from cluster.kubelet.network.reconciler import NetworkReconciler
 from cluster.kubelet.runtimes import reap
-from cluster.netfilter import command, host_routes, interfaces, iptables, neighbours
+from cluster.netfilter import (
+    command,
+    host_resolver,
+    host_routes,
+    interfaces,
+    iptables,
+    neighbours,
+    routing,
+)
 from cluster.netfilter.held_addresses import HeldAddresses
 from cluster.netfilter.iptables import Hook
 from cluster.netfilter.objects import Objects
@@ -403,3 +414,152 @@ def test_a_host_responds_at_load_balancer_addresses() -> None:
     pool = replace(FIRST, load_balancers=["192.0.2.8/29"])
     answered = [route.to for route in pool.routes if route.kind == "local"]
     assert answered == ["10.17.0.0/16", "192.0.2.8/29"]
+
+
+POD = ["10.16.1.2", "fd00:16::102"]
+DUAL = NodeNetwork(
+    ",".join(pods_on(1)),
+    "10.17.0.0/16,fd00:17::/112",
+    "10.16.0.0/15,fd00:16::/112,fd00:17::/112",
+    name_server="fd00:17::a",
+)
+Scenario = Callable[[NetworkReconciler, PodNetworks], Awaitable[None]]
+
+
+def shell(script: str) -> str:
+    return command.output("sh", "-ec", script)
+
+
+@pytest.fixture
+def on_a_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[Scenario], None]:
+    """Run a scenario on a host with an uplink, a node, a pod and an offline pod."""
+    monkeypatch.setattr(host_resolver, "FILES", [tmp_path / "resolv.conf"])
+
+    async def run(scenario: Scenario) -> None:
+        shell("ip link add up0 up type veth peer name up1; ip link set up1 up")
+        shell("ip address add 192.0.2.1/24 dev up0; ip route add default via 192.0.2.254")
+        node_network.set_up(str(tmp_path), DUAL)
+        networks = PodNetworks(str(tmp_path), gateways(DUAL.pod_cidr), 1450)
+        pods = {"uid": POD, "offline": ["10.16.1.3", "fd00:16::103"]}
+        try:
+            for uid, addresses in pods.items():
+                await networks.attach(uid, addresses, {}, is_offline=uid == "offline")
+            reconciler = NetworkReconciler(system_seams(), str(tmp_path), DUAL, lambda: pods)
+            await reconciler.reconcile()
+            assert reconciler.findings == []
+            await scenario(reconciler, networks)
+            assert networks.link("offline") not in shell("ip link")
+        finally:
+            release_all(str(tmp_path))
+
+    return lambda scenario: apart(lambda: asyncio.run(run(scenario)))
+
+
+def round_trip(pod: socket.socket) -> bool:
+    """Exchange a packet between a pod and the address of the cluster's DNS."""
+    with socket.socket(pod.family, socket.SOCK_DGRAM) as server:
+        server.settimeout(0.2)
+        server.bind(("10.17.0.10" if pod.family == socket.AF_INET else DUAL.name_server, 53))
+        pod.sendto(b"ping", server.getsockname())
+        server.sendto(*server.recvfrom(10))
+        return pod.recv(10) == b"ping"
+
+
+@pytest.mark.needs("pod-networks", "ipv6")
+@pytest.mark.parametrize(
+    "change",
+    [
+        "echo 0 | tee /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding",
+        "ip route del 10.16.1.2",
+        "ip route del local 10.17.0.0/16 dev lo table local",
+        "ip address del 10.16.1.1/32 dev lo; ip address del fd00:17::a/128 dev lo",
+        "ip link set LINK down",
+        "ip link del LINK",
+    ],
+)
+def test_a_node_restores_what_another_program_removes(on_a_host: Any, change: str) -> None:
+    async def scenario(reconciler: NetworkReconciler, networks: PodNetworks) -> None:
+        with contextlib.closing(routing.Changes()) as changes:
+            shell(change.replace("LINK", networks.link("uid")))
+            assert changes.take()
+        await reconciler.reconcile()
+        [finding] = reconciler.findings
+        assert finding["message"].startswith("restored")
+        assert shell("cat /proc/sys/net/ipv?/conf/all/forwarding").split() == ["1", "1"]
+        for address in POD:
+            with await namespaces.apart(partial(bound_in, networks.path("uid"), address)) as pod:
+                eventually(partial(round_trip, pod))
+
+    on_a_host(scenario)
+
+
+@pytest.mark.needs("pod-networks", "ipv6")
+def test_source_routing_does_not_divert_responses_to_pods(on_a_host: Any, tmp_path: Path) -> None:
+    async def scenario(reconciler: NetworkReconciler, networks: PodNetworks) -> None:
+        assert "10.16" not in shell("ip rule")
+        route = f"ip route get {POD[0]} from 192.0.2.1"
+        for table in (30400, 30401):  # The kernel puts each new rule before ours.
+            shell(f"ip route add default via 192.0.2.254 table {table}")
+            shell(f"ip rule add from 192.0.2.1 table {table}")
+            assert "up0" in shell(route)
+            await reconciler.reconcile()
+            assert networks.link("uid") in shell(route)
+            assert shell("ip rule").count("10.16") == 1
+        shell("ip rule add to 10.16.0.0/15 table main priority 40000")
+        node_network.clear(str(tmp_path))
+        await reconciler.reconcile()
+        assert shell("ip rule show to 10.16.0.0/15").startswith("40000:")
+
+    on_a_host(scenario)
+
+
+@pytest.mark.needs("pod-networks", "ipv6")
+def test_conflicts_are_reported_while_they_last(on_a_host: Any, tmp_path: Path) -> None:
+    servers = tmp_path / "resolv.conf"
+    forwarding = "/proc/sys/net/ipv4/conf/up0/forwarding"
+    cases = {
+        "10.17.0.0/16": ("ip route add 10.17.0.0/16 dev up0", "ip route del 10.17.0.0/16"),
+        "in table 52": ("ip route add 10.16.9.0/24 dev up0 table 52", "ip route flush table 52"),
+        "name server 10.17.0.10": (f"echo nameserver 10.17.0.10 >{servers}", f"rm {servers}"),
+        "off for up0": (f"echo 0 >{forwarding}", f"echo 1 >{forwarding}"),
+        "rule 0": (
+            "ip route add default dev up0 table 7; ip rule add pref 0 table 7",
+            "ip rule del table 7",
+        ),
+    }
+
+    async def scenario(reconciler: NetworkReconciler, _networks: PodNetworks) -> None:
+        for cause, (change, remedy) in cases.items():
+            shell(change)
+            await reconciler.reconcile()
+            [finding] = reconciler.findings
+            assert cause in finding["message"]
+            shell(remedy)
+            await reconciler.reconcile()
+            assert reconciler.findings == []
+
+    on_a_host(scenario)
+
+
+@pytest.mark.needs("pod-networks", "ipv6")
+def test_links_have_addresses_that_udev_keeps(on_a_host: Any) -> None:
+    async def scenario(_reconciler: NetworkReconciler, networks: PodNetworks) -> None:
+        overlay.make_link("over0", 16, MACHINES[0])
+        for link in (networks.link("uid"), "over0"):
+            read = f"mount -n -t sysfs sysfs /sys && cat /sys/class/net/{link}/addr_assign_type"
+            assert shell(f"unshare --mount sh -c '{read}'").strip() == "3"  # NET_ADDR_SET
+
+    on_a_host(scenario)
+
+
+@pytest.mark.needs("pod-networks")
+def test_an_overlay_moves_from_a_port_that_is_in_use() -> None:
+    def work() -> None:
+        with socket.socket(type=socket.SOCK_DGRAM) as other, Netlink() as host:
+            other.bind(("", overlay.PORT))
+            with pytest.raises(OSError, match="--overlay-port"):
+                overlay.make_link("over0", 16, MACHINES[0])
+            overlay.make_link("over0", 16, MACHINES[0], port=4799)
+            assert host.overlay_port("over0") == 4799
+
+    apart(work)

@@ -70,7 +70,7 @@ def test_a_cluster_gets_a_network_that_is_free_on_all_its_hosts() -> None:
     with pytest.raises(LifecycleError, match="no free address range"):
         shared_hosts.free_network(16, set(clusters.NETWORKS))
     first, second = clusters.create("one"), clusters.create("two")
-    assert shared_hosts.networks(second.folder, False) == [first.network]
+    assert shared_hosts.networks(second.folder) == [first.network]
 
 
 def test_status_says_why_each_autoscaled_worker_is_held() -> None:
