@@ -27,7 +27,7 @@ class MountTable:
         """`settings` has the `root`, the `bindings` by mount point, and the `writable` sources."""
         self.root = _on_host(settings["root"])
         self._writable = tuple(_on_host(each) + b"/" for each in settings["writable"])
-        self.read_only_points = {os.fsencode(each) for each in settings.get("read_only", ())}
+        self._read_only_points = {os.fsencode(each) for each in settings.get("read_only", ())}
         self.sources = {b"": self.root}
         for point, source in settings["bindings"].items():
             self.sources[os.fsencode(point).rstrip(b"/")] = _on_host(source)
@@ -42,18 +42,29 @@ class MountTable:
         self._read_only_aliases = {
             source: point
             for point, source in self.sources.items()
-            if point in self.read_only_points and self._overlaps_writable(source + b"/")
+            if point in self._read_only_points and self._overlaps_writable(source + b"/")
+        }
+        self._writable_aliases = {
+            source: point
+            for point, source in self.sources.items()
+            if point not in self._read_only_points
         }
         self.has_read_only_aliases = bool(self._read_only_aliases)
 
     def _overlaps_writable(self, source: bytes) -> bool:
         return any(source.startswith(each) or each.startswith(source) for each in self._writable)
 
-    def read_only_alias(self, path: bytes) -> bytes | None:
-        """Return the read-only path in the container of a file that may have a writable one too."""
-        source = _longest_prefix(path, self._read_only_aliases)
-        point = self._read_only_aliases.get(source)
-        return None if point is None else point + path[len(source) :]
+    def alias(self, path: bytes, *, read_only: bool) -> bytes | None:
+        """Like `from_host`, but choose between a read-only and a writable mount of the file."""
+        inside = self.from_host(path)
+        if inside is None or self.is_in_read_only_mount(inside) == read_only:
+            return inside
+        points = self._read_only_aliases if read_only else self._writable_aliases
+        source = _longest_prefix(path, points)
+        return points[source] + path[len(source) :] if source in points else inside
+
+    def is_in_read_only_mount(self, inside: bytes) -> bool:
+        return self.mount_point(inside) in self._read_only_points
 
     def mount_point(self, inside: bytes) -> bytes:
         return _longest_prefix(inside, self.sources)

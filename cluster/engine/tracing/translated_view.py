@@ -27,6 +27,8 @@ _READ_ONLY_MARK = os.O_DSYNC
 
 The flag has no effect on reads, and the kernel keeps it through dup, fork and exec.
 """
+_PATH_FLAGS = os.O_CLOEXEC | os.O_DIRECTORY | os.O_NOFOLLOW
+"""The only flags that have an effect together with O_PATH."""
 _RESOLVE_NO_SYMLINKS = 4
 _OPEN_HOW = {
     follows: struct.pack(
@@ -57,7 +59,6 @@ class TranslatedView(View):
 
     def resolve(self, thread: Thread, directory: int, path: bytes, last: Last) -> Target:
         follows = last is Last.FOLLOW or (last is Last.KEEP and path.endswith(b"/"))
-        names_its_mount = path.startswith(b"/") and not path.startswith((b"/proc/", b"/dev/fd/"))
         if path.startswith(b"/"):
             start, unchanged = thread.process.root, path
             if path.startswith(self.mounts.root + b"/"):  # /proc/self/maps shows such paths.
@@ -67,9 +68,7 @@ class TranslatedView(View):
             unchanged, inside = base + b"/" + path, self.mounts.from_host(base)
             if inside is None or base.endswith(DELETED) or len(unchanged) >= PATH_BYTES_MAX:
                 return super().resolve(thread, directory, path, last)
-            if alias := self._read_only_base(thread, directory, base):
-                inside = alias
-                names_its_mount = True
+            inside = self._opened_path(descriptor_path(thread, directory), base) or inside
             start, path = inside, b"/" + path
         inside = start + path
         on_host = self.mounts.to_host(inside)
@@ -80,17 +79,23 @@ class TranslatedView(View):
                 on_host = self._socket_list(on_host)
             elif follows and _PROCESS_LINK.match(on_host):  # Only the kernel can follow this link.
                 return Target(on_host, is_translated=True)
-        return Target(on_host, follows, inside, on_host != unchanged, names_its_mount)
+        return Target(on_host, follows, inside, on_host != unchanged)
 
-    def _read_only_base(self, thread: Thread, directory: int, on_host: bytes) -> bytes | None:
-        """Return a directory's path if the thread has reached it through a read-only alias."""
+    def _opened_path(self, link: bytes, on_host: bytes) -> bytes | None:
+        """Return the path by which a process has opened a file that may be mounted twice.
+
+        `link` is relative to /proc, and leads to `on_host`.
+        """
         if not self.mounts.has_read_only_aliases:
             return None
-        if directory == AT_FDCWD:
-            is_read_only = thread.process.has_read_only_cwd
-        else:
-            is_read_only = _is_marked(descriptor_path(thread, directory))
-        return self.mounts.read_only_alias(on_host) if is_read_only else None
+        return self.mounts.alias(on_host, read_only=self._was_opened_read_only(link))
+
+    def _was_opened_read_only(self, link: bytes) -> bool:
+        pid, _, name = link.partition(b"/")
+        if name != b"cwd":
+            return _is_marked(link)
+        owner = self.threads.get(int(pid))
+        return owner is not None and owner.process.has_read_only_cwd
 
     def read_link(self, thread: Thread, path: bytes) -> bytes:
         """Return the text of a link on the host as the thread should see it. Raises OSError."""
@@ -127,9 +132,9 @@ class TranslatedView(View):
         index = FILES[call.name].following
         flags = call.arguments[index] & ~_READ_ONLY_MARK & ~os.O_SYNC
         if self.is_via_read_only_mount(target):
+            if flags & os.O_PATH and _can_open_for_reading(target):
+                flags &= _PATH_FLAGS  # With O_PATH, the kernel would drop the mark.
             flags |= _READ_ONLY_MARK
-            if flags & os.O_DIRECTORY and os.access(target.path, os.R_OK):
-                flags &= ~os.O_PATH  # With this flag, the kernel would drop the mark.
         if flags != call.arguments[index]:
             call.replaced[index] = flags
 
@@ -167,9 +172,8 @@ class TranslatedView(View):
     def is_via_read_only_mount(self, target: Target) -> bool:
         """Whether a call names a file through a read-only mount, even if another is writable."""
         if target.inside is None:
-            return self.mounts.has_read_only_aliases and _is_marked(target.path)
-        point = self.mounts.mount_point(target.inside)
-        return target.names_its_mount and point in self.mounts.read_only_points
+            return self.mounts.has_read_only_aliases and self._was_opened_read_only(target.path)
+        return self.mounts.is_in_read_only_mount(target.inside)
 
     def _walk(self, thread: Thread, start: bytes, path: bytes, follows: bool) -> bytes:
         """Resolve links and `..`. Components that do not exist are kept."""
@@ -202,7 +206,9 @@ class TranslatedView(View):
                 text = self._read_process_link(link)
                 inside = None if text.endswith(DELETED) else self.mounts.from_host(text)
                 # A descriptor can refer to a link, which the kernel must not follow on the host.
-                return None if inside is None or os.path.islink(text) else (inside, b"")
+                if inside is None or os.path.islink(text):
+                    return None
+                return self._opened_path(b"/".join(link.groups()), text) or inside, b""
             text = self.read_link(thread, on_host)
         except OSError:
             return None
@@ -225,6 +231,14 @@ def _directory_on_host(thread: Thread, descriptor: int) -> bytes:
         raise error(errno.EBADF) from None
     except OSError:  # The path is too long.
         return b""
+
+
+def _can_open_for_reading(target: Target) -> bool:
+    """Whether a file can be opened without side effects, unlike a pipe or a device."""
+    status = target.status()
+    if status is None or stat.S_IFMT(status.st_mode) not in (stat.S_IFREG, stat.S_IFDIR):
+        return False
+    return os.access(target.path, os.R_OK)
 
 
 def _is_marked(path: bytes) -> bool:

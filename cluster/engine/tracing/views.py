@@ -30,8 +30,6 @@ class Target(NamedTuple):
     """The path in the container, without links, if the tracer has resolved the path."""
     is_translated: bool = False
     """Whether the kernel needs `path` instead of the call's own path."""
-    names_its_mount: bool = False
-    """Whether `inside` certainly leads through a mount that is as writable as the path's."""
 
     @property
     def parent(self) -> Target:

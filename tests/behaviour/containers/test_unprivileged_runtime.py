@@ -134,6 +134,41 @@ def test_containers_change_users_and_have_private_roots_and_volumes(
     run(host, change_users_and_use_volumes, home, executor)
 
 
+WRITES_THROUGH_A_MOUNT = [
+    "echo >$d/file",
+    "cd /; echo >.$d/file",
+    "cd $d; echo >file",
+    "cd /ro; echo >..$d/file",
+    "cd /rw; echo >..$d/file",
+    "cd $d; (cd /ro); echo >file",
+    "cd $d; (cd /rw); echo >/proc/self/cwd/file",
+    "echo >/proc/self/root$d/file",
+    "exec 5<$d/file; echo >/dev/fd/5",
+    "exec 5<$d; echo >/proc/self/fd/5/file",
+    "exec <$d/file; echo >/dev/stdin",
+]
+
+
+async def write_through_two_mounts(node: Node) -> None:
+    (volume := node.home / "volume").mkdir()
+    (volume / "file").touch()
+    mounts = [Mount(str(volume), "/ro", read_only=True), Mount(str(volume), "/rw")]
+    script = "".join(
+        f"for d in /ro /rw; do ({write}) 2>/dev/null && echo {index}$d; done;"
+        for index, write in enumerate(WRITES_THROUGH_A_MOUNT)
+    )
+    expected = [f"{index}/rw" for index in range(len(WRITES_THROUGH_A_MOUNT))]
+    for ordered in (mounts, mounts[::-1]):
+        equal(await node.output(IMAGE, script, mounts=ordered), expected)
+
+
+@pytest.mark.parametrize("host", ["subordinate", "restricted"])  # The kernel is the reference.
+def test_a_volume_with_two_mounts_is_written_only_through_the_writable_one(
+    home: Path, host: str
+) -> None:
+    run(host, write_through_two_mounts, home)
+
+
 def has_no_container_processes() -> bool:
     return subprocess.call(["pgrep", "-f", "^(sleep|[^ ]*proot) "], stdout=subprocess.DEVNULL) == 1
 
