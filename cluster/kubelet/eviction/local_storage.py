@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cluster.kubelet.pods import admission
-from cluster.machinery import quantity
+from cluster.machinery import pod_amounts, quantity
 from cluster.machinery.meta import Object
 
 _NAME = "ephemeral-storage"
@@ -31,18 +31,26 @@ class DiskUsage:
         return sum(self.volumes.values()) + sum(self.containers.values())
 
 
-def violation(pod: Object, used: DiskUsage) -> tuple[str, str]:
-    """Return the eviction signal and message if the pod exceeds a storage limit, or ("", "")."""
+def violation(pod: Object, used: DiskUsage, *, is_inherited: bool = False) -> tuple[str, str]:
+    """Return the eviction signal and message if the pod exceeds a storage limit, or ("", "").
+
+    Releases before 0.5 limited a pod's total only if all its containers had a limit. That rule
+    still applies to the pods that `is_inherited` marks, so that an upgrade evicts none.
+    """
     checks = {"emptydirfs": _volume, "ephemeralpodfs": _pod, "ephemeralcontainerfs": _container}
-    found = ((f"{name}.limit", check(pod, used)) for name, check in checks.items())
-    return next((each for each in found if each[1]), ("", ""))
+    if is_inherited and not all(map(_limit, pod["spec"]["containers"])):
+        del checks["ephemeralpodfs"]
+    for name, check in checks.items():
+        if message := check(pod, used):
+            return f"{name}.limit", message
+    return "", ""
 
 
 def has_limits(pod: Object) -> bool:
     """Whether any disk usage could be a `violation`."""
     volumes = pod["spec"].get("volumes") or ()
     has_size_limit = any((each.get("emptyDir") or {}).get("sizeLimit") for each in volumes)
-    return has_size_limit or any(map(_limit, pod["spec"].get("containers") or ()))
+    return has_size_limit or _total_limit(pod) > 0
 
 
 def _volume(pod: Object, used: DiskUsage) -> str:
@@ -58,15 +66,17 @@ def _limit(container: Object) -> int:
     return quantity.value(limits[_NAME]) if _NAME in limits else 0
 
 
-def _pod(pod: Object, used: DiskUsage) -> str:
-    """Return a message if the pod uses more storage than the sum of its containers' limits.
+def _total_limit(pod: Object) -> int:
+    """Return the sum of a pod's limits. As in Kubernetes, a container without one adds nothing."""
+    spec = pod["spec"]
+    total = pod_amounts.of_containers(spec, lambda each: {_NAME: _limit(each)}).get(_NAME, 0)
+    overhead = admission.amounts(spec.get("overhead") or {}).get(_NAME, 0)
+    return total + overhead if total else 0
 
-    The check applies only if every container has a limit.
-    """
-    limits = [_limit(container) for container in pod["spec"].get("containers") or ()]
-    total = sum(limits)
-    total += admission.amounts(pod["spec"].get("overhead") or {}).get(_NAME, 0) if total else 0
-    if all(limits) and used.total > total:
+
+def _pod(pod: Object, used: DiskUsage) -> str:
+    total = _total_limit(pod)
+    if 0 < total < used.total:
         text = "Pod ephemeral local storage usage exceeds the total limit of containers"
         return f"{text} {binary(total)}. "
     return ""

@@ -202,7 +202,9 @@ class EvictionManager:
             volumes = await asyncio.to_thread(measurements.volumes, self._data_dir, runner.pod)
             layers = await asyncio.to_thread(measurements.layers, self._data_dir, runner.pod)
             signal, text = local_storage.violation(
-                runner.pod, measurements.disk_usage(volumes, layers)
+                runner.pod,
+                measurements.disk_usage(volumes, layers),
+                is_inherited=runner.is_inherited,
             )
             if text and not ranking.is_critical(runner.pod):
                 runner.end(REASON, text, self._settings.grace_max_s)

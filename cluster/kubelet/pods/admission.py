@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from cluster.kubelet.devices import claims
-from cluster.machinery import host_ports, loans, node_matching, quantity
+from cluster.machinery import host_ports, loans, node_matching, pod_amounts, quantity
 from cluster.machinery.extended_resources import may_be_devices
 from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
@@ -22,16 +22,7 @@ NODE_AFFINITY = "NodeAffinity"
 def requests(pod: Object) -> dict[str, int]:
     """Return a pod's effective requests: CPU in millicores, other resources in whole units."""
     spec = pod["spec"]
-    running = _sum(container_requests(pod, container) for container in spec.get("containers") or ())
-    largest: dict[str, int] = {}
-    for container in spec.get("initContainers") or ():
-        if container.get("restartPolicy") == "Always":
-            running = _sum([running, container_requests(pod, container)])
-        else:
-            step = container_requests(pod, container)
-            largest = {k: max(largest.get(k, 0), step.get(k, 0)) for k in {*largest, *step}}
-    names = {*running, *largest}
-    needed = {name: max(running.get(name, 0), largest.get(name, 0)) for name in names}
+    needed = pod_amounts.of_containers(spec, lambda container: container_requests(pod, container))
     needed |= amounts((spec.get("resources") or {}).get("requests") or {})  # Pod-level requests.
     return _sum([needed, amounts(spec.get("overhead") or {})])
 

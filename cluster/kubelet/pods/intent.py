@@ -62,6 +62,8 @@ class PodIntent:
     deadline_s: float | None = None
     """The wall time when the grace period of a terminating pod expires, for all its containers."""
     forced: ForcedTermination | None = None
+    is_inherited: bool = False
+    """Whether a release before 0.5 may have started the pod."""
 
     def attempt(self, container: Container) -> Attempt:
         return self.attempts[container.name, container.attempt]

@@ -49,6 +49,7 @@ def _encode(intent: PodIntent) -> Object:
         "generation": intent.generation,
         "deadline_s": intent.deadline_s,
         "forced": asdict(intent.forced) if intent.forced else None,
+        "is_inherited": intent.is_inherited,
     }
 
 
@@ -67,4 +68,5 @@ def _decode(record: Object) -> PodIntent:
         int(record["generation"]),
         None if record["deadline_s"] is None else float(record["deadline_s"]),
         ForcedTermination(**record["forced"]) if record["forced"] else None,
+        bool(record.get("is_inherited", True)),
     )

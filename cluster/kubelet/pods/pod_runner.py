@@ -150,6 +150,10 @@ class PodRunner:
         return self._records.intent.forced is not None
 
     @property
+    def is_inherited(self) -> bool:
+        return self._records.intent.is_inherited
+
+    @property
     def is_over(self) -> bool:
         """Whether the pod is terminal and none of its containers runs."""
         running = any(each.running for each in self._node.runtime.containers(self.uid))

@@ -32,6 +32,7 @@ def recover_intent(pod: Object, observed: ObservedPod) -> PodIntent:
             intent = intent.with_kill(container, KillReason.RESTART, IMMEDIATELY)
     if observed.intent.attempts or not intent.attempts:
         return intent
+    intent = replace(intent, is_inherited=True)
     return _resume_restart_of_all(pod, replace(observed, intent=intent))
 
 

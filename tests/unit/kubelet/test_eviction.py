@@ -148,7 +148,9 @@ def test_disk_limits_apply_to_volumes_pods_and_containers() -> None:
     assert "total limit of containers 1Mi" in text
     other = {"name": "other"}
     limited["spec"]["containers"].append(other)
-    assert local_storage.violation(limited, used) == ("", "")
+    assert local_storage.violation(limited, used) == (signal, text)
+    assert local_storage.violation(limited, used, is_inherited=True) == ("", "")
+    other["resources"] = {"limits": {"ephemeral-storage": "9Mi"}}
     used = DiskUsage({}, {"main": 2 * MIB})
     assert local_storage.violation(limited, used) == (
         "ephemeralcontainerfs.limit",
