@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from cluster.client import Client, ClientError, port_forward
-from cluster.client.commands import API_UNREACHABLE, NODE_UNREACHABLE, Options
+from cluster.client.commands import API_UNREACHABLE, Options
 from cluster.handle import (
     blocking,
     causes,
@@ -36,7 +36,7 @@ from cluster.handle.process import AsyncProcess, CompletedCommand, Process, to_b
 from cluster.handle.session import Call, Session
 from cluster.machinery import lifetimes
 from cluster.machinery.meta import Object
-from cluster.machinery.node_commands import Transfer
+from cluster.machinery.node_commands import NODE_UNREACHABLE, Transfer
 from cluster.machinery.status import ApiError
 
 if TYPE_CHECKING:

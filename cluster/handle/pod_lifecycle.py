@@ -11,7 +11,7 @@ from typing import cast
 from actors.backoff import Backoff
 from actors.tasks import Tasks, alongside, wait_for
 from cluster.client import Client, ClientError, UnknownOutcome, Unreachable
-from cluster.client.commands import API_UNREACHABLE, NODE_UNREACHABLE
+from cluster.client.commands import API_UNREACHABLE
 from cluster.client.reflector import lean
 from cluster.handle import causes, fates, pod_specs, start_events
 from cluster.handle.pod_tracking import TrackedPod
@@ -19,6 +19,7 @@ from cluster.handle.session import until_reachable
 from cluster.machinery import lifetimes, meta
 from cluster.machinery.declared_features import VOLUME_PREFIX
 from cluster.machinery.meta import Object
+from cluster.machinery.node_commands import NODE_UNREACHABLE
 from cluster.machinery.status import ApiError
 
 MOUNT_CHECK_S = 3.0, 30.0

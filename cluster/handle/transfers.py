@@ -66,18 +66,22 @@ async def run(
         raise TimeoutError(f"{failure} within {timeout_s:g} s")
     if result.reason == Reason.OUT_OF_MEMORY:
         raise OSError(f"{failure}: OOMKilled: the container has run out of memory")
-    if ERRNO_BASE < result.code < _SHELL_CODES_FROM:
-        number = result.code - ERRNO_BASE
-        cause = notes.rpartition("\n")[2].removeprefix(f"[Errno {number}] ")
-        raise OSError(number, f"{failure}: {cause or os.strerror(number)}")
     if result.code:
-        # A transfer through the image's shell reports its errno only as text.
-        for number in (errno.EACCES, errno.EISDIR, errno.ENOENT, errno.ENOTDIR):
-            if notes.endswith(os.strerror(number)):
-                raise OSError(number, f"{failure}: {notes}")
-        raise OSError(f"{failure}: {notes or f'exit code {result.code}'}")
+        raise _to_os_error(failure, result.code, notes)
     if notes:
         warnings.warn(f"while copying {transfer.path}: {notes}", stacklevel=1)
+
+
+def _to_os_error(failure: str, code: int, notes: str) -> OSError:
+    if ERRNO_BASE < code < _SHELL_CODES_FROM:
+        number = code - ERRNO_BASE
+        cause = notes.rpartition("\n")[2].removeprefix(f"[Errno {number}] ")
+        return OSError(number, f"{failure}: {cause or os.strerror(number)}")
+    # A transfer through the image's shell reports its errno only as text.
+    for number in (errno.EACCES, errno.EISDIR, errno.ENOENT, errno.ENOTDIR):
+        if notes.endswith(os.strerror(number)):
+            return OSError(number, f"{failure}: {notes}")
+    return OSError(f"{failure}: {notes or f'exit code {code}'}")
 
 
 async def upload(

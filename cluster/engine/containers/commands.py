@@ -35,6 +35,8 @@ _TIMED_OUT_CODE = -1
 class Command:
     """A command that runs in a container through `shim.session`."""
 
+    _has_bounded_output = False
+
     def __init__(self, link: socket.socket, wanted: StreamOptions, ends: Sequence[int]) -> None:
         self._link = link
         self._outlives_client = wanted.outlives_client
@@ -60,11 +62,14 @@ class Command:
     def _on_exit(self) -> None:
         asyncio.get_running_loop().remove_reader(self._link.fileno())
         with contextlib.suppress(OSError, ValueError):  # The session itself was killed.
-            self._code = int(self._link.recv(RESPONSE_BYTES_MAX))
+            self._record_exit(self._link.recv(RESPONSE_BYTES_MAX))
         self._exited.set()
         for source in (self.stdout, self.stderr):
             if source is not None:
-                source.finish_soon()
+                source.finish_soon(is_bounded=self._has_bounded_output)
+
+    def _record_exit(self, report: bytes) -> None:
+        self._code = int(report)
 
     def resize(self, columns: int, rows: int) -> None:
         if self._master is not None:
@@ -95,17 +100,12 @@ class Command:
 class SupervisedCommand(Command):
     """A node-owned command, whose session is a `shim.owned_command`."""
 
+    _has_bounded_output = True
     _outcome = Outcome()
 
-    def _on_exit(self) -> None:
-        asyncio.get_running_loop().remove_reader(self._link.fileno())
-        with contextlib.suppress(OSError, ValueError):  # The session itself was killed.
-            self._outcome = Outcome(**json.loads(self._link.recv(RESPONSE_BYTES_MAX)))
+    def _record_exit(self, report: bytes) -> None:
+        self._outcome = Outcome(**json.loads(report))
         self._code = self._outcome.code
-        self._exited.set()
-        for source in (self.stdout, self.stderr):
-            if source is not None:
-                source.finish_soon(is_bounded=True)
 
     def kill(self) -> None:
         with contextlib.suppress(OSError):

@@ -41,6 +41,7 @@ def exited(**state: str):
         (disrupted("DeletionByTaintManager"), True, READY, "Evicted"),
         (disrupted("DeletionByTaintManager"), True, SILENT, "NodeLost"),
         (disrupted("DeletionByPodGC"), True, READY, "NodeLost"),
+        (disrupted("DeletionByPodGC") | {"phase": "Failed"}, False, READY, "NodeLost"),
         (disrupted("OwnerExited"), True, SILENT, "OwnerExited"),
     ],
 )
