@@ -37,6 +37,8 @@ class OwnedCommand:
         """Start the command. `options` is built by `containers.commands`. Raises OSError."""
         self._container = container
         self._init = syscalls.pidfd_open(bundle.init_pid(container.folder))
+        kills_file = container.cgroup.get("kills")
+        self._limit_watch = cgroup_membership.LimitWatch(kills_file) if kills_file else None
         self._memory_kills = self._count_memory_kills()
         self._statuses: dict[int, int] = {}
         self._status_pipe: int | None = None
@@ -187,9 +189,8 @@ class OwnedCommand:
         return may_be_affected and self._count_memory_kills() > self._memory_kills
 
     def _has_stayed_below_limit(self) -> bool:
-        own_file = self._container.cgroup.get("kills")
-        if own_file:
-            return cgroup_membership.has_stayed_below_limit(own_file)
+        if self._limit_watch is not None:
+            return self._limit_watch.has_stayed_below_limit()
         # Without a cgroup, the kubelet enforces the limit, and kills the whole container.
         return not self._is_container_exiting()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 
 _TOP = "/sys/fs/cgroup"
 
@@ -44,18 +45,53 @@ def count_memory_kills(kills_file: str) -> int:
     return 0
 
 
-def has_stayed_below_limit(kills_file: str) -> bool:
-    """Return True if neither a container's cgroup nor its pod's has reached its memory limit.
+class LimitWatch:
+    """Detects whether a container or its pod runs out of memory from now on.
 
-    The counter of kills also includes those for the host's lack of memory.
+    The counter of kills cannot show this, because it includes those for the host's lack of memory.
     """
-    container = os.path.dirname(kills_file)
-    return all(map(_has_stayed_below_limit, (container, os.path.dirname(container))))
+
+    def __init__(self, kills_file: str) -> None:
+        container = os.path.dirname(kills_file)
+        self._directories = container, os.path.dirname(container)
+        self._counts = self._count_failures()
+        # cgroup v1 has no such counters, but sends notifications.
+        self._notifications = None if self._counts else _subscribe(kills_file)
+
+    def has_stayed_below_limit(self) -> bool:
+        """Return True only with evidence that neither cgroup's limit has caused a kill."""
+        if self._counts:
+            return self._count_failures() == self._counts
+        if self._notifications is not None:
+            is_notified = select.select([self._notifications], [], [], 0)[0]
+            if not is_notified:
+                return True
+        # A notification can also come from the limit of the whole node.
+        return all(map(_has_low_peak, self._directories))
+
+    def _count_failures(self) -> list[str]:
+        return [
+            line
+            for directory in self._directories
+            for line in _read_lines(f"{directory}/memory.events")
+            if line.startswith("oom ")
+        ]
 
 
-def _has_stayed_below_limit(directory: str) -> bool:
-    if events := _read_lines(f"{directory}/memory.events"):
-        return "oom 0" in events
+def _subscribe(oom_control: str) -> int | None:
+    """Return a descriptor that becomes readable when a v1 cgroup or an ancestor lacks memory."""
+    notifications = os.eventfd(0)
+    requests = os.path.join(os.path.dirname(oom_control), "cgroup.event_control")
+    try:
+        with open(oom_control, "rb") as subject, open(requests, "wb", buffering=0) as file:
+            file.write(b"%d %d" % (notifications, subject.fileno()))
+    except OSError:
+        os.close(notifications)
+        return None
+    return notifications
+
+
+def _has_low_peak(directory: str) -> bool:
     peak = _read_lines(f"{directory}/memory.max_usage_in_bytes")
     limit = _read_lines(f"{directory}/memory.limit_in_bytes")
     # The allocation that fails is not part of the peak.

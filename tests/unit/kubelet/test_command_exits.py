@@ -46,8 +46,8 @@ def test_an_exit_that_a_busy_kubelet_sees_after_the_deadline_is_no_timeout() -> 
 @pytest.mark.parametrize(
     ("files", "is_below"),
     [
-        ({"events": "oom 0\noom_kill 1"}, True),
-        ({"events": "oom 1\noom_kill 1"}, False),
+        ({"events": "oom 1\noom_kill 2"}, True),
+        ({"events": "oom 2\noom_kill 2"}, False),
         ({"max_usage_in_bytes": "10", "limit_in_bytes": "100"}, True),
         ({"max_usage_in_bytes": "99", "limit_in_bytes": "100"}, False),
         ({}, False),
@@ -56,7 +56,14 @@ def test_an_exit_that_a_busy_kubelet_sees_after_the_deadline_is_no_timeout() -> 
 def test_only_evidence_blames_a_kill_on_the_host(tmp_path: Path, files, is_below: bool) -> None:
     container = tmp_path / "container"
     container.mkdir()
-    for name, text in files.items():
+
+    def write(name: str, text: str) -> None:
         (container / f"memory.{name}").write_text(text)
         (tmp_path / f"memory.{name}").write_text(text)
-    assert cgroup_membership.has_stayed_below_limit(f"{container}/kills") == is_below
+
+    if "events" in files:
+        write("events", "oom 1\noom_kill 1")  # An earlier command has reached the limit.
+    watch = cgroup_membership.LimitWatch(f"{container}/kills")
+    for name, text in files.items():
+        write(name, text)
+    assert watch.has_stayed_below_limit() == is_below
