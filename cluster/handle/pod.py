@@ -340,6 +340,10 @@ class AsyncPod:
         try:
             pod = await self._ask_api(wait)
         except RuntimeError as error:
+            # A container can fail to start because its host is shutting down.
+            needs_cause = not isinstance(error, InfrastructureError)
+            if needs_cause and (fate := await self._session.call(self._tracked.fate)):
+                raise fate from error
             find = partial(causes.pod_warnings, name=self.name, namespace=self.namespace)
             for warning in await self._session.call(find):
                 error.add_note(f"event {warning}")

@@ -30,7 +30,8 @@ import raykube
 IMAGE = "redis:7-alpine"
 IDLE = "sleep 98765"
 SHARED = Path(__file__).resolve().parent
-HANG_S = 420
+HANG_S = 600
+"""By default, Ray itself takes 7 minutes to retry the tasks of a silent host."""
 SUBMITTED = 12
 """Twice the hosts' CPUs, so that Ray's queue is never empty."""
 RIGHT, CANCELLED, KILLED = "right", "cancelled", "killed"
@@ -108,6 +109,12 @@ def count_attempts(name: object) -> int:
     return path.stat().st_size if path.exists() else 0
 
 
+def record_failure(subject: str, error: Exception) -> None:
+    """Save the end of an error for the test's summary line, which survives a truncated log."""
+    text = " ".join(str(error).split())[-300:]
+    (SHARED / f"failure-{subject}").write_text(f"{subject}: {type(error).__name__}: {text}")
+
+
 def kill_worker() -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
@@ -182,17 +189,21 @@ class Job:
             assert fault or outcome not in (CANCELLED, KILLED), outcome
         except Exception as error:
             print(f"FAILED: episode {number}, {size}, fault {fault!r}: {error}")
+            record_failure(f"episode {number}", error)
             outcome = "FAILED"
         self.outcomes.append(outcome)
+
+    def start_witness(self, name: str, node: str) -> Any:
+        if not node:
+            return witness.remote(self.kube, name, {"cpu": 1})
+        # The task must survive the pod's host in order to report the error.
+        on_head = witness.options(num_cpus=0, resources={"node:__internal_head__": 0.01})
+        return on_head.remote(self.kube, name, {"spec": {"nodeName": node}})
 
     @contextlib.contextmanager
     def witnessed(self, name: str, *expected: str, node: str = "") -> Iterator[tuple[Any, Any]]:
         """Yield a task and its pod during a command. Then check the outcome and the clean-up."""
-        if node:  # The task must survive the pod's host in order to report the error.
-            on_head = witness.options(num_cpus=0, resources={"node:__internal_head__": 0.01})
-            task = on_head.remote(self.kube, name, {"spec": {"nodeName": node}})
-        else:
-            task = witness.remote(self.kube, name, {"cpu": 1})
+        task = self.start_witness(name, node)
 
         def find_pods() -> list[Any]:
             return self.kube.list("pods", selector=f"witness={name}")
@@ -235,6 +246,10 @@ class Job:
     def lose_a_host(self) -> None:
         with self.witnessed("loss", "infrastructure: NodeLost", node="node-2"):
             (SHARED / "loss").touch()
+            wait_until((SHARED / "loss-injected").exists, "the loss of the host")
+            # The scheduler keeps binding pods to a silent node for some time.
+            never_started = self.start_witness("late", "node-2")
+        expect(outcome_of(never_started), "infrastructure: NodeLost")
 
     def run(self, count: int) -> None:
         faults = [
@@ -285,4 +300,8 @@ def main(count: int, seed: int) -> None:
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), int(sys.argv[2]))
+    try:
+        main(int(sys.argv[1]), int(sys.argv[2]))
+    except Exception as error:
+        record_failure("job", error)
+        raise
