@@ -20,8 +20,8 @@ log = logging.getLogger(__name__)
 
 RECORD = "cgroups.json"
 
-_MARK = "user.delegate"
-"""The extended attribute that systemd sets to "1" on units with Delegate=yes."""
+_MARKS = ("user.delegate", "trusted.delegate")
+"""systemd sets these attributes on units with Delegate=yes. The first is new in version 251."""
 PROCESSES = "raykube-processes"
 _ROUNDS = 100
 _MOUNTS, _OWN = "/proc/self/mountinfo", "/proc/self/cgroup"
@@ -75,7 +75,7 @@ def _with_cpusets_v1(tree: Tree) -> Tree | None:
     for mount, shown, _, options in mounted:
         if "cpuset" not in options:
             continue
-        for folder in _candidates(mount, shown, paths.get("cpuset", "/")):
+        for folder in ancestry(mount, shown, paths.get("cpuset", "/")):
             found = Tree(1, {**tree.roots, "cpuset": os.path.join(folder, tree.name)})
             found.create("")
             return found
@@ -118,7 +118,7 @@ def find(name: str, mounts: str = _MOUNTS, own: str = _OWN) -> Tree | None:
     version, roots = 2, {}
     for mount, shown, kind, options in mounted:
         controller = min(options & paths.keys(), default="")
-        for parent in _candidates(mount, shown, paths.get(controller, "/")):
+        for parent in ancestry(mount, shown, paths.get(controller, "/")):
             root = os.path.join(parent, name)
             if os.path.isdir(root):
                 roots[root] = root
@@ -160,7 +160,7 @@ def own_cgroups(mounts: str = _MOUNTS, own: str = _OWN) -> OwnCgroups:
         if (kind == "cgroup") != (version == 1):
             continue
         controller = min(options & paths.keys(), default="")
-        if directory := next(_candidates(mount, shown, paths.get(controller, "/")), ""):
+        if directory := next(ancestry(mount, shown, paths.get(controller, "/")), ""):
             directories[mount] = directory
     return OwnCgroups(version, directories)
 
@@ -170,7 +170,7 @@ def _read_hierarchies(mounts: str, own: str) -> tuple[list[Mounted], dict[str, s
     with open(mounts, encoding="utf-8", errors="surrogateescape") as file:
         mounted = list(_cgroup_mounts(file.read()))
     with open(own, encoding="utf-8", errors="surrogateescape") as file:
-        return mounted, dict(_own_paths(file.read()))
+        return mounted, dict(own_paths(file.read()))
 
 
 def _cgroup_mounts(text: str) -> Iterator[Mounted]:
@@ -182,7 +182,7 @@ def _cgroup_mounts(text: str) -> Iterator[Mounted]:
             yield fields[4], fields[3], kind, frozenset(options.split(","))
 
 
-def _own_paths(text: str) -> Iterator[tuple[str, str]]:
+def own_paths(text: str) -> Iterator[tuple[str, str]]:
     """Parse /proc/self/cgroup into (controller, path) pairs. The controller "" means cgroup v2."""
     for line in text.splitlines():
         _, names, path = line.split(":", 2)
@@ -190,7 +190,7 @@ def _own_paths(text: str) -> Iterator[tuple[str, str]]:
             yield name, path
 
 
-def _candidates(mount: str, shown: str, own: str) -> Iterator[str]:
+def ancestry(mount: str, shown: str, own: str) -> Iterator[str]:
     """Yield this process's cgroup directory and its ancestors up to the mount point."""
     inside = own.removeprefix(shown.rstrip("/")).strip("/")
     parts = inside.split("/") if inside else []
@@ -211,7 +211,7 @@ def _detect_v1(name: str, mounted: list[Mounted], paths: dict[str, str]) -> Tree
         for mount, shown, kind, options in mounted:
             if kind != "cgroup" or controller not in options:
                 continue
-            for folder in _candidates(mount, shown, paths.get(controller, "/")):
+            for folder in ancestry(mount, shown, paths.get(controller, "/")):
                 root = os.path.join(folder, name)
                 if _usable_v1(root):
                     roots[controller] = root
@@ -237,7 +237,7 @@ def _detect_v2(name: str, mounted: list[Mounted], paths: dict[str, str]) -> Tree
     for mount, shown, kind, _ in mounted:
         if kind != "cgroup2":
             continue
-        for folder in by_preference(_candidates(mount, shown, paths.get("", "/"))):
+        for folder in by_preference(ancestry(mount, shown, paths.get("", "/"))):
             tree = _usable_v2(folder, name)
             if tree is not None:
                 return tree
@@ -288,10 +288,10 @@ def is_delegated(folder: str) -> bool:
     """
     if os.path.ismount(folder):
         return os.path.exists(os.path.join(folder, "cgroup.type"))
-    try:
-        return os.getxattr(folder, _MARK) == b"1"
-    except OSError:
-        return False
+    for mark in _MARKS:
+        with contextlib.suppress(OSError):
+            return os.getxattr(folder, mark) == b"1"
+    return False
 
 
 def make_room(folder: str) -> None:

@@ -15,6 +15,10 @@ _ALL = f"{NVIDIA_GPU}=all"
 _LIBRARIES, _PROGRAMS = "/usr/local/nvidia/lib64", "/usr/local/nvidia/bin"
 """The directories in which CUDA images expect the host's driver."""
 _CDI_REMEDY = "write a CDI spec with `nvidia-ctk cdi generate`"
+_NOT_ASSIGNED = (
+    "the container gets no GPU, because Ray's GPU {} is not in the NVIDIA_VISIBLE_DEVICES of its "
+    "host: start Ray with those GPUs' UUIDs in CUDA_VISIBLE_DEVICES"
+)
 
 
 @dataclass(frozen=True)
@@ -29,7 +33,14 @@ class GpuHost:
 
 def grant(spec: ContainerSpec, ray_ids: Sequence[str], host: GpuHost) -> tuple[ContainerSpec, str]:
     """Add the GPUs to a spec. Also return a warning if the container does not get exactly those."""
-    ids, driver = ",".join(ray_ids), host.driver
+    driver = host.driver
+    ids = ",".join(ray_ids)
+    if driver.assigned is not None:
+        gpus = [gpu for gpu in map(driver.find, ray_ids) if gpu]
+        if len(gpus) < len(ray_ids):
+            hidden = {VISIBLE: "", "NVIDIA_VISIBLE_DEVICES": "void"}
+            return replace(spec, env={**spec.env, **hidden}), _NOT_ASSIGNED.format(ids)
+        ids = ",".join(gpu.uuid or str(gpu.host_index) for gpu in gpus)
     # CUDA images set NVIDIA_VISIBLE_DEVICES=all, which NVIDIA's own runtime would obey.
     spec = replace(spec, env={**spec.env, VISIBLE: ids, "NVIDIA_VISIBLE_DEVICES": ids})
     sees_all = f"the container can open other GPUs than its own ({ids})"

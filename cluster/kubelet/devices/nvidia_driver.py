@@ -31,17 +31,24 @@ class Gpu:
 @dataclass(frozen=True)
 class Driver:
     gpus: Sequence[Gpu]
-    """The GPUs that this process may use, in the order in which Ray numbers them."""
+    """The GPUs that this process can open, in the order in which CUDA numbers them."""
     control_devices: Sequence[str]
     libraries: Mapping[str, str]
     """The real path of each library, by each of its file names."""
     programs: Sequence[str]
+    assigned: Sequence[Gpu] | None = None
+    """The GPUs of the container in which Ray runs, if it can open others too."""
+    has_cuda_selection: bool = False
+    """Whether CUDA_VISIBLE_DEVICES has given Ray its IDs. Otherwise Ray counts from 0."""
 
     def find(self, ray_id: str) -> Gpu | None:
         """Look a GPU up by its index, or by a prefix of its UUID as CUDA does."""
-        if ray_id.isdecimal():
-            return self.gpus[int(ray_id)] if int(ray_id) < len(self.gpus) else None
-        return next((gpu for gpu in self.gpus if gpu.uuid.startswith(ray_id)), None)
+        allowed = self.gpus if self.assigned is None else self.assigned
+        if not ray_id.isdecimal():
+            return next((gpu for gpu in allowed if gpu.uuid.startswith(ray_id)), None)
+        numbered = self.gpus if self.has_cuda_selection else allowed
+        gpu = numbered[int(ray_id)] if int(ray_id) < len(numbered) else None
+        return gpu if gpu in allowed else None
 
 
 def has_other_vendor() -> bool:
@@ -51,13 +58,28 @@ def has_other_vendor() -> bool:
 
 def discover(root: Path = Path("/")) -> Driver:
     """Describe the driver, whose parts are empty if they are not installed. This call blocks."""
+    # A Slurm job or a container may use only some GPUs, and NVML counts only those.
+    gpus = [gpu for gpu in _all_gpus(root) if os.access(gpu.path, os.R_OK | os.W_OK)]
     return Driver(
-        # A Slurm job or a container may use only some GPUs, and NVML counts only those.
-        gpus=[gpu for gpu in _all_gpus(root) if os.access(gpu.path, os.R_OK | os.W_OK)],
+        gpus=gpus,
+        assigned=_assigned(gpus, os.environ.get("NVIDIA_VISIBLE_DEVICES", "")),
+        has_cuda_selection=bool(os.environ.get("CUDA_VISIBLE_DEVICES")),
         control_devices=_existing(root / "dev", _CONTROL_DEVICES),
         libraries=_libraries(root),
         programs=_existing(root, _PROGRAMS)[:1],
     )
+
+
+def _assigned(gpus: Sequence[Gpu], selection: str) -> list[Gpu] | None:
+    """Apply the assignment of an outer cluster, which a privileged container can ignore."""
+    if selection == "none":
+        return []
+    names = {name.strip() for name in selection.split(",")}
+    is_list = all(name.isdecimal() or name.startswith("GPU-") for name in names)
+    # With only its own devices, a container cannot see the indexes that they have on the host.
+    if not is_list or len(gpus) <= len(names):
+        return None
+    return [gpu for gpu in gpus if names & {gpu.uuid, str(gpu.host_index)}]
 
 
 def _existing(directory: Path, names: Sequence[str]) -> list[str]:

@@ -81,6 +81,23 @@ def test_a_node_in_a_container_has_the_limits_of_that_container(tmp_path: Path, 
     assert allowance.cpu_milli(mount) == 1500
 
 
+def test_a_node_without_a_cgroup_namespace_has_the_lowest_limits_above_it(tmp_path: Path) -> None:
+    (tmp_path / "pod/container/processes").mkdir(parents=True)
+    files = {
+        "own": "0::/pod/container/processes",
+        "pod/cpu.max": "50000 100000",
+        "pod/memory.max": 100 * MIB,
+        "pod/memory.current": 90 * MIB,
+        "pod/container/cpu.max": "max 100000",
+        "pod/container/memory.max": 64 * MIB,
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_text(f"{text}\n")
+    paths = str(tmp_path), str(tmp_path / "own")
+    assert allowance.memory(*paths) == allowance.Memory(64 * MIB, 10 * MIB)
+    assert allowance.cpu_milli(*paths) == 500
+
+
 def test_without_a_limit_a_node_has_the_capacity_of_the_host(tmp_path: Path) -> None:
     (tmp_path / "memory").mkdir()
     (tmp_path / "memory/memory.limit_in_bytes").write_text("9223372036854771712\n")

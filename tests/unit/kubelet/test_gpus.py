@@ -23,7 +23,8 @@ CDI = [f"{NVIDIA_GPU}={name}" for name in ("0", "1", "2", "all")]
 @pytest.fixture
 def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A host whose GPUs have the minor numbers 2, 0 and 1."""
-    monkeypatch.delenv("LD_LIBRARY_PATH", raising=False)
+    for variable in ("LD_LIBRARY_PATH", "NVIDIA_VISIBLE_DEVICES", VISIBLE):
+        monkeypatch.delenv(variable, raising=False)
     files = dict.fromkeys(("dev/nvidiactl", "dev/nvidia-uvm", "usr/lib64/libcuda.so.1"), "")
     for bus, minor in zip("abc", "201", strict=True):
         information = f"GPU UUID: \t GPU-{bus}123\nDevice Minor: \t {minor}\n"
@@ -43,6 +44,23 @@ def devices(spec: ContainerSpec) -> list[str]:
 def test_rays_ids_select_devices_in_pci_order(root: Path, ids: list[str]) -> None:
     spec, warning = grant(SPEC, ids, GpuHost(discover(root)))
     assert (devices(spec), spec.env[VISIBLE], warning) == (["2", "1", "ctl", "-uvm"], "0,1", "")
+
+
+@pytest.mark.parametrize("assigned", ["GPU-c123", "2"])
+def test_a_privileged_ray_pod_passes_on_only_its_assigned_gpu(
+    root: Path, monkeypatch: pytest.MonkeyPatch, assigned: str
+) -> None:
+    monkeypatch.setenv("NVIDIA_VISIBLE_DEVICES", assigned)
+    spec, warning = grant(SPEC, ["0"], GpuHost(discover(root)))
+    assert (devices(spec), warning) == (["1", "ctl", "-uvm"], "")
+    spec, _ = grant(SPEC, ["0"], GpuHost(discover(root), shares_devices=True))
+    assert spec.env[VISIBLE] == "GPU-c123"
+    for other in ("1", "GPU-a123"):
+        spec, warning = grant(SPEC, [other], GpuHost(discover(root), CDI))
+        assert (spec.cdi_devices, devices(spec), spec.env[VISIBLE]) == ((), [], "")
+        assert "NVIDIA_VISIBLE_DEVICES" in warning
+    monkeypatch.setenv(VISIBLE, assigned)
+    assert devices(grant(SPEC, [assigned], GpuHost(discover(root)))[0])[0] == "1"
 
 
 def test_a_job_with_some_of_the_hosts_gpus_gets_the_right_cdi_device(root: Path) -> None:
