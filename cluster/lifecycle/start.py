@@ -190,7 +190,7 @@ def _prepare_host(cluster: ClusterSpec) -> None:
     is_whole = cluster.pod_networks and not (cluster.node_namespaces or cluster.home)
     if is_whole and reexec.is_for_this_user():
         addresses = cluster.network, cluster.api_port
-        raise reexec.NamespacesRequired(cluster.name, addresses, _namespaces())
+        raise reexec.NamespacesRequired(cluster.name, addresses, _namespaces(cluster.folder))
 
 
 def _launch(
@@ -238,9 +238,9 @@ def finish(cluster: ClusterSpec, setup: Setup, deadline: Deadline, progress: Pro
     return Started(cluster, None if path == user_kubeconfig.default_path() else path)
 
 
-def _namespaces() -> namespaces.Namespaces:
+def _namespaces(directory: str) -> namespaces.Namespaces:
     try:
-        return namespaces.make()
+        return namespaces.make(directory)
     except namespaces.NoNamespaces as error:
         raise LifecycleError(
             str(error), hint="the cluster was created in namespaces and needs them"

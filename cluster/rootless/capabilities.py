@@ -20,7 +20,7 @@ from cluster.engine.system import id_maps
 from cluster.kubelet.network import availability
 from cluster.netfilter import command
 from cluster.proxy import modes
-from cluster.rootless import namespaces, outbound
+from cluster.rootless import logout, namespaces, outbound
 
 if TYPE_CHECKING:
     from cluster.compose import ClusterSpec
@@ -47,6 +47,7 @@ class Capabilities:
     outbound: str = ""
     translation: str = ""
     proot: str = ""
+    logout: str = ""
 
 
 @dataclass(frozen=True)
@@ -59,8 +60,7 @@ class Limitation:
 
 def probe(directory: str, proxy_mode: str, pod_network: str = "") -> Capabilities:
     """Try out what a cluster in `directory` needs. This call blocks."""
-    path = Path(directory).absolute()
-    directory = str(next(each for each in (path, *path.parents) if os.path.isdir(each)))
+    directory = namespaces.existing_ancestor(directory)
     if is_root := os.geteuid() == 0:
         problems = _try_as_root(directory, proxy_mode)
     else:
@@ -75,13 +75,14 @@ def probe(directory: str, proxy_mode: str, pod_network: str = "") -> Capabilitie
         from cluster.engine.bundles import proot
 
         problems["proot"] = proot.why_not() if proot.is_needed() else ""
+    problems["logout"] = logout.probe(has_namespaces=not problems.get("namespaces"))
     return Capabilities(is_root and not problems.get("namespaces"), **problems)
 
 
 def _try_in_namespaces(directory: str, proxy_mode: str) -> dict[str, str]:
     trial = python_command(f"{__name__}:_print_trial", directory, proxy_mode)
     cause = ""
-    for unshare in namespaces.unshare_commands():
+    for unshare in namespaces.unshare_commands(directory):
         try:
             done = subprocess.run(
                 [*unshare, *trial], capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
@@ -172,8 +173,14 @@ def _container_limitations(host: Capabilities) -> Iterator[Limitation]:
         yield Limitation("CopiedImages", f"{text} ({host.overlayfs})", local)
     if host.subordinate_ids:
         text = "the users of a container are emulated, and are not protected from each other"
-        remedy = "install uidmap and util-linux 2.38, and add ranges to /etc/subuid and /etc/subgid"
+        remedy = (
+            "install uidmap, add ranges to /etc/subuid and /etc/subgid, and keep RAYKUBE_HOME on a "
+            "local file system"
+        )
         yield Limitation("SingleUserID", f"{text} ({host.subordinate_ids})", remedy)
+    if host.logout:
+        remedy = "run `loginctl enable-linger`, and start with `systemd-run --user --scope COMMAND`"
+        yield Limitation("AffectedByLogout", host.logout, remedy)
 
 
 def _network_limitations(host: Capabilities, pod_network: str) -> Iterator[Limitation]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 import os
 import re
@@ -11,6 +12,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -28,6 +30,13 @@ _KINDS = ("--net", "--mount", "--pid", "--ipc")
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _GROUP_SIGNAL_S = 0.5
 """The time for nsenter to die of the same signal. A second signal could interrupt the cleanup."""
+_CHOWN_STDIN = """
+import os
+try:
+    os.fchown(0, 1, 1)
+except OSError as error:
+    print(error.errno)
+"""
 HINT = "on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
 
 
@@ -104,20 +113,49 @@ class Namespaces:
         state_files.write_record(Path(directory, RECORD), asdict(self))
 
 
-def unshare_commands() -> list[list[str]]:
-    """Return the command prefixes that create namespaces, with subordinate IDs first."""
+def unshare_commands(directory: str = "") -> list[list[str]]:
+    """Return the command prefixes that create namespaces, with subordinate IDs first.
+
+    Subordinate IDs are left out if they cannot own files in `directory`.
+    """
     unshare = ["unshare", *_KINDS, "--mount-proc", "--propagation=slave", "--fork", "--kill-child"]
     if os.geteuid() == 0:
         return [unshare]
-    unshare += ["--user", "--map-root-user"]
-    return [[*unshare, "--map-auto"], unshare] if shutil.which("newuidmap") else [unshare]
+    with_single_id = [*unshare, "--user", "--map-root-user"]
+    if not shutil.which("newuidmap") or (directory and refuses_owners(directory)):
+        return [with_single_id]
+    return [[*_script("map_ids.py"), *unshare], with_single_id]
 
 
-def make() -> Namespaces:
-    """Create namespaces that outlive this process. Raises NoNamespaces."""
-    init = [sys.executable, "-I", "-S", str(Path(__file__).with_name("init.py"))]
+def refuses_owners(directory: str) -> bool:
+    """Whether the user has subordinate IDs, but a file system refuses them, as NFS does.
+
+    Any other failure returns False, so that a full disk does not change a cluster's ID mapping.
+    """
+    try:
+        with tempfile.TemporaryFile(dir=existing_ancestor(directory)) as file:
+            command = [*_script("map_ids.py"), sys.executable, "-I", "-S", "-c", _CHOWN_STDIN]
+            trial = subprocess.run(command, stdin=file, capture_output=True, text=True, check=False)
+    except OSError:
+        return False
+    return trial.stdout.strip() in map(str, (errno.EPERM, errno.EINVAL, errno.ENOTSUP))
+
+
+def existing_ancestor(directory: str) -> str:
+    """Return a directory on the file system on which `directory` is, or will be created."""
+    path = Path(directory).absolute()
+    return str(next(each for each in (path, *path.parents) if os.path.isdir(each)))
+
+
+def _script(name: str) -> list[str]:
+    return [sys.executable, "-I", "-S", str(Path(__file__).with_name(name))]
+
+
+def make(directory: str = "") -> Namespaces:
+    """Create lasting namespaces for the files in `directory`. Raises NoNamespaces."""
+    init = _script("init.py")
     cause = "util-linux is not installed"
-    for unshare in unshare_commands() if shutil.which("unshare") else ():
+    for unshare in unshare_commands(directory) if shutil.which("unshare") else ():
         # Ray kills the children of a worker that exits, so unshare must not remain a child.
         detached = ["setsid", "--fork", "sh", "-c", 'echo $$; exec "$@"', "sh", *unshare, *init]
         with subprocess.Popen(
@@ -154,7 +192,7 @@ def mapping_launcher(folder: Path) -> list[str]:
     """Return a command prefix with the ID mapping of a cluster's nodes, even if they are down."""
     has_namespaces = any(map(read, [folder, *folder.glob("nodes/*/")]))
     if has_namespaces and os.geteuid() != 0 and shutil.which("unshare"):
-        unshare = unshare_commands()[0]
+        unshare = unshare_commands(str(folder))[0]
         if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode == 0:
             return unshare
     return []

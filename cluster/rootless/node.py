@@ -34,7 +34,7 @@ def launcher(data_dir: str) -> list[str]:
     """
     os.makedirs(data_dir, mode=0o755, exist_ok=True)
     if (own := namespaces.recorded(Path(data_dir))) is None:
-        own = namespaces.make()
+        own = namespaces.make(data_dir)
         own.save(data_dir)
     if not (uplink := Uplink(own)).is_running():
         uplink.start()
@@ -51,7 +51,7 @@ def call_inside(data_dir: str, function: str, *arguments: Any) -> Any:
     if namespaces.read(Path(data_dir)) is None:
         return component.call(function, *arguments)
     if (own := namespaces.recorded(Path(data_dir))) is None:
-        own = namespaces.make()
+        own = namespaces.make(data_dir)
         own.save(data_dir)
     command = python_command(f"{__name__}:_call", json.dumps([function, *arguments]))
     done = subprocess.run([*own.enter, *command], capture_output=True, text=True, check=False)

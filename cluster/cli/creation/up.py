@@ -150,7 +150,7 @@ def _namespaces(options: UpOptions) -> Namespaces | None:
     if not reexec.is_for_this_user() or not may or options.pod_network not in (AUTO, OWN):
         return None
     try:
-        return namespaces.make()
+        return namespaces.make(str(clusters.folder(options.name)))
     except NoNamespaces:
         return None  # The host's probe reports the cause.
 
