@@ -33,8 +33,12 @@ from cluster.machinery.node_commands import (
 from cluster.machinery.status import ApiError
 
 API_UNREACHABLE = "APIUnreachable"
-OUTAGE_S = {NODE_UNREACHABLE: 60.0, "TooManyCommands": 60.0, API_UNREACHABLE: 120.0}
-"""How long a request is repeated, by the reason of its failure."""
+OUTAGE_S = {NODE_UNREACHABLE: 120.0, "TooManyCommands": 60.0, API_UNREACHABLE: 120.0}
+"""How long a request is repeated, by the reason of its failure.
+
+The cluster needs time to name a lost node as the cause: first for an election, if the controller
+manager's leader was on that host, and then for the node's grace period.
+"""
 _AFTER_DEADLINE_S = 30.0
 """How long a request is still repeated once the command's own deadline has passed."""
 _REQUEST_S = node_commands.WAIT_S + 25
