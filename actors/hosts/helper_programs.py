@@ -34,11 +34,12 @@ class Helper:
     other_commands: tuple[str, ...] = ()
     plugins: str = ""
     """A pattern for the libraries below /usr that the program loads at runtime."""
+    is_on_conda_forge: bool = False
 
 
 HELPERS = {
     "proot": Helper("proot"),
-    "slirp4netns": Helper("slirp4netns"),
+    "slirp4netns": Helper("slirp4netns", is_on_conda_forge=True),
     "nft": Helper("nftables"),
     "iptables": Helper(
         "iptables",

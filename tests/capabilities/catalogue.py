@@ -103,6 +103,7 @@ _COMMANDS = {
     "busybox": "busybox-static",
     "containerd": "containerd",
     "curl": "curl",
+    "depmod": "kmod",
     "dnsmasq": "dnsmasq-base",
     "dnsperf": "dnsperf",
     "docker-registry": "docker-registry",
@@ -125,12 +126,28 @@ _COMMANDS = {
     "runc": "runc",
     "runsc": "runsc",
     "slirp4netns": "slirp4netns",
+    "ssh": "openssh-client",
     "tinyproxy": "tinyproxy-bin",
     "unbound": "unbound",
     "victoria-metrics": "victoria-metrics",
     "wrk": "wrk",
 }
+CONDA_PACKAGES = {
+    "curl": "curl",
+    "etcd": "etcd",
+    "etcdctl": "etcd",
+    "pasta": "passt",
+    "prometheus": "prometheus",
+    "ps": "procps-ng",
+    "redis-server": "redis-server",
+    "runc": "runc",
+    "slirp4netns": "slirp4netns",
+    "wrk": "wrk",
+}
+"""The commands that hosts without apt take from conda-forge."""
 _AT_USUAL_PATHS = {
+    "qemu-x86_64": Program("qemu-system-x86_64", ("qemu-system-x86",), is_movable=False),
+    "qemu-aarch64": Program("qemu-system-aarch64", ("qemu-system-arm",), is_movable=False),
     "cc": Program("cc", ("gcc", "libc6-dev"), is_movable=False),
     "cni-plugins": Program(
         "/usr/lib/cni/bridge", ("containernetworking-plugins",), is_movable=False
@@ -242,14 +259,15 @@ _FEATURES = {
 }
 _GROUPS = {
     "control-plane": (),  # A cluster without real nodes, or a store of several processes.
-    "containers": ("ps", "proot"),  # proot isolates containers where namespaces are forbidden.
+    "containers": ("ps",),
     "helpers": ("proot", "slirp4netns", "nft", "iptables", "haproxy"),
-    "cluster": ("containers", "kubectl", "helpers", "ip"),
+    "cluster": ("containers", "kubectl", "slirp4netns", "nft", "ip"),
     "other-user": ("mounts", "chown", "user-namespaces"),
     "pod-networks": ("network-namespaces", "containers", "ip", "nft", "iptables"),
     "userspace-proxy": ("pod-networks",),
     "iptables-proxy": ("pod-networks",),
     "cri": ("mounts", "cgroups", "containerd", "runc", "busybox"),
+    "guests": ("mounts", "mmdebstrap", "mkfs.ext4", "depmod", "busybox", "ssh", "uv"),
     "docker": ("cri", "dockerd"),
     "server-images": ("mounts", "postgres", "redis-server", "nginx", "gosu", "busybox"),
     "hosts": ("cluster", "pod-networks"),

@@ -1,4 +1,4 @@
-"""A directory of unpacked Debian packages and clients, shared by all of a user's test runs."""
+"""A directory of unpacked packages and clients, shared by all of a user's test runs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from pathlib import Path
 from actors import user_directories
 from actors.files import locked
 from actors.hosts import apt_packages
-from capabilities.catalogue import PROGRAMS, PROJECT
+from capabilities.catalogue import CONDA_PACKAGES, PROGRAMS, PROJECT
+from cluster.lifecycle.clients import sources
 
 # The scripts of the packages would create these links.
 _ALTERNATIVES = {
@@ -66,7 +67,7 @@ class ProgramCache:
 
     def _unpack_packages(self, names: Sequence[str]) -> dict[str, str]:
         if not apt_packages.is_available():
-            return dict.fromkeys(names, "this host has no apt")
+            return self._unpack_conda_packages(names)
         failures = {}
         with apt_packages.temporary_apt() as apt:
             apt.update()
@@ -76,6 +77,22 @@ class ProgramCache:
             for name in names:  # One unavailable package must not block the others.
                 try:
                     self._extract(apt, [name])
+                except OSError as error:
+                    failures[name] = str(error)
+        return failures
+
+    def _unpack_conda_packages(self, names: Sequence[str]) -> dict[str, str]:
+        failures = {name: "this host has no apt" for name in names if name not in CONDA_PACKAGES}
+        with tempfile.TemporaryDirectory(dir=self._directory) as downloads:
+            for name in set(names) - failures.keys():
+                # A relative link also works where the cache is mounted on /usr.
+                prefix = f"lib/raykube-conda/{CONDA_PACKAGES[name]}"
+                try:
+                    sources.install_conda_package(
+                        CONDA_PACKAGES[name], self.root / "usr" / prefix, Path(downloads)
+                    )
+                    with contextlib.suppress(FileExistsError):
+                        (self.root / "usr/bin" / name).symlink_to(f"../{prefix}/bin/{name}")
                 except OSError as error:
                     failures[name] = str(error)
         return failures

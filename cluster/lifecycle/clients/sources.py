@@ -99,10 +99,18 @@ def _from_upstream(name: str, _work: Path) -> bytes:
     return _read_member(archive, f"linux-{architecture}/helm")
 
 
-def _from_conda_forge(name: str, work: Path) -> bytes:
+def install_conda_package(package: str, prefix: Path, cache: Path) -> None:
+    """Unpack a package of conda-forge with its dependencies. Raises OSError."""
+    _call_conda_forge("install", str(cache), str(prefix), package)
+
+
+def _call_conda_forge(function: str, *arguments: str) -> None:
     channel = _site("RAYKUBE_CONDA_FORGE_MIRROR", "conda-forge")
-    function = f"{__package__}.conda_forge:main"
-    _run(*child.python_command(function, channel, str(work), *_CONDA_SPECS[name]))
+    _run(*child.python_command(f"{__package__}.conda_forge:{function}", channel, *arguments))
+
+
+def _from_conda_forge(name: str, work: Path) -> bytes:
+    _call_conda_forge("main", str(work), *_CONDA_SPECS[name])
     return (work / "package/bin" / name).read_bytes()
 
 

@@ -236,6 +236,8 @@ def shell(
 
 def with_needs(command: str) -> object:
     names = ("curl", "low-ports") if command.startswith("curl") else ()
+    if "ingress" in command or "web.example" in command:
+        names += ("haproxy",)
     return pytest.param(command, marks=pytest.mark.needs(*names))
 
 

@@ -19,7 +19,7 @@ pytestmark = [
     pytest.mark.cluster,
     pytest.mark.more,
     pytest.mark.timeout(1200),
-    pytest.mark.needs("host-profiles"),
+    pytest.mark.needs("host-profiles", "helpers"),
 ]
 
 
