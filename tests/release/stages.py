@@ -25,6 +25,7 @@ _PROFILE_TESTS = [
     for name in ("host_profiles", "real_images", "first_use", "gpus_and_volumes", "shared_home")
 ]
 _POWER_CUTS = "tests/behaviour/lifecycle/test_power_cuts.py"
+_GUESTS = "tests/vm/test_guests.py"
 _EPISODES = "-n 0 -s tests/behaviour/handle/test_episodes.py"
 _CHART_TESTS = [
     f"tests/behaviour/charts/test_{name}.py" for name in ("popular_charts", "real_programs")
@@ -80,6 +81,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
         ),
         Stage("power-cuts", [_test(_POWER_CUTS, "RAYKUBE_POWER_CUTS=0..49 ")], needs_root),
         Stage("episodes", [_test(_EPISODES, "RAYKUBE_EPISODES=1000 ")], needs_root),
+        Stage("guests", [_test(_GUESTS)], needs_root),
         Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
         Stage(
             "differential",
@@ -98,7 +100,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
 
 def _suite() -> list[Step]:
     """Split the tests, so that resuming after a failure does not repeat hours of them."""
-    others = " ".join(f"--ignore={path}" for path in (*_PROFILE_TESTS, *_UPGRADE_TESTS))
+    others = " ".join(f"--ignore={path}" for path in (*_PROFILE_TESTS, *_UPGRADE_TESTS, _GUESTS))
     hosts = "tests/behaviour/hosts"
     # Concurrent experiments fill a small host. Next to other tests, they become Undecided.
     databases = f"{hosts}/test_database_examples.py"

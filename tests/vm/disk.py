@@ -1,73 +1,111 @@
-"""The virtual machine's Debian disk and kernel, built once for each list of packages."""
+"""A guest's disks: Debian with raykube's dependencies, which is cached, and the checkout."""
 
 from __future__ import annotations
 
 import hashlib
 import os
+import shlex
 import shutil
 import subprocess
+import sys
 import tempfile
+import tomllib
 from pathlib import Path
 
-SUITE = "bookworm"
-PACKAGES = """
-    systemd-sysv dbus dbus-user-session libpam-systemd udev kmod user-mode-linux
-    procps iproute2 e2fsprogs curl sudo uidmap python3-venv
-    containerd runc docker.io containernetworking-plugins docker-registry busybox-static
-    nfs-kernel-server nfs-common nftables proot slirp4netns haproxy
+from actors import user_directories
+from actors.files import locked
+from cluster.machinery.release import GO_ARCHITECTURES
+
+PROJECT = Path(__file__).parents[2]
+CHECKOUT = "/srv/raykube"
+"""The path of the checkout in a guest."""
+_PACKAGES = """
+    ?essential mawk passwd netbase ca-certificates openssh-server
+    systemd-sysv dbus dbus-user-session libpam-systemd udev kmod apparmor
+    procps iproute2 e2fsprogs curl uidmap python3 nodejs busybox-static
+    containerd runc docker.io containernetworking-plugins docker-registry
+    nfs-kernel-server nftables iptables slirp4netns haproxy proot
 """
-HERE = Path(__file__).parent
-KERNEL = "linux.uml"
-_DISK_SIZE = "20G"
-"""The file is sparse, so only written data takes space."""
-_HOOKS = [
-    f"copy-in {HERE}/vm-command.service /etc/systemd/system",
-    'chroot "$1" systemctl enable vm-command.service',
-    # Tests start these themselves.
-    'chroot "$1" systemctl disable docker.socket docker containerd docker-registry',
-    'chroot "$1" systemctl disable nfs-server nfs-blkmap rpcbind.socket rpcbind haproxy',
-    'chroot "$1" useradd --create-home --shell /bin/bash user',
-    'ln -s /usr/lib/uml/modules "$1"/lib/modules',
-    # The kernel has no nftables NAT.
-    'chroot "$1" update-alternatives --set iptables /usr/sbin/iptables-legacy',
-    'chroot "$1" update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy',
-    f"download /usr/bin/{KERNEL} {KERNEL}",
-    'rm -rf "$1"/var/cache/apt/*.bin "$1"/var/cache/apt/archives/*.deb',
-    # A second mount of the root alone: /proc and /dev of the installation are not in it.
-    'mkdir root && mount --bind "$1" root',
-    f"mke2fs -q -t ext4 -L debian -d root disk {_DISK_SIZE}; made=$?; umount root && exit $made",
-]
+_TEST_TOOLS = ("pytest", "pytest-timeout", "pytest-xdist", "hypothesis")
+_BUILD = Path(__file__).with_name("build.sh")
+_LOCK = PROJECT / "requirements-dev.lock"
 
 
-def debian() -> Path:
-    """Return the directory that contains `disk` and KERNEL, building it if needed."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "raykube-vm")
-    unit = (HERE / "vm-command.service").read_text()
-    recipe = repr((SUITE, PACKAGES, _HOOKS, unit))
-    made = cache / f"debian-{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
-    if not made.exists():
-        print("Making a disk with Debian (the first time takes some minutes)", flush=True)
-        for old in cache.glob("debian-*"):
-            shutil.rmtree(old)
-        _install(made)
-    return made
+def debian(architecture: str) -> Path:
+    """Return the directory with `disk`, `kernel` and `initrd`, and build it if needed."""
+    recipe = b"".join(path.read_bytes() for path in (Path(__file__), _BUILD, _LOCK))
+    cache = user_directories.cache() / f"guests-{architecture}"
+    cache.mkdir(parents=True, exist_ok=True)
+    directory = cache / hashlib.sha256(recipe).hexdigest()[:12]
+    with locked(cache):
+        if not directory.exists():
+            print(f"Building {directory}, which takes some minutes", flush=True)
+            for outdated in cache.iterdir():
+                shutil.rmtree(outdated)
+            _install_environment(architecture, cache / "new/environment")
+            _install_debian(architecture, cache / "new")
+            (cache / "new").rename(directory)
+    return directory
 
 
-def _install(made: Path) -> None:
-    made.parent.mkdir(parents=True, exist_ok=True)
-    hooks = [f"--customize-hook={hook}" for hook in _HOOKS]
-    command = [
+def _install_environment(architecture: str, directory: Path) -> None:
+    """Write a virtual environment for the guest's Python, in which the checkout is installed."""
+    project = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
+    packages = directory / "lib/python3.11/site-packages"
+    platform = ("--python-version=3.11", f"--python-platform={architecture}-manylinux_2_36")
+    options = (*platform, f"--target={packages}", f"--constraint={_LOCK}", "--link-mode=copy")
+    _run(
+        sys.executable,
+        "-m",
+        "uv",
+        "pip",
+        "install",
+        *options,
+        *project["dependencies"],
+        *_TEST_TOOLS,
+    )
+    (packages / "raykube.pth").write_text(CHECKOUT)
+    (directory / "pyvenv.cfg").write_text("home = /usr/bin\n")
+    (directory / "bin").mkdir()
+    (directory / "bin/python").symlink_to("/usr/bin/python3")
+    commands = project["scripts"] | {"ray": "ray.scripts.scripts:main", "pytest": "pytest:main"}
+    for name, entry_point in commands.items():
+        module, function = entry_point.split(":")
+        script = f"from {module} import {function}\nraise SystemExit({function}())\n"
+        (directory / "bin" / name).write_text(f"#!/opt/raykube/bin/python\n{script}")
+        (directory / "bin" / name).chmod(0o755)
+
+
+def _install_debian(architecture: str, output: Path) -> None:
+    name = GO_ARCHITECTURES[architecture]  # Debian uses the same names.
+    build = shlex.join(["env", f"HOST_PYTHON={sys.executable}", "bash", str(_BUILD)])
+    _run(
         "mmdebstrap",
-        "--variant=apt",
+        "--variant=extract",
         "--format=null",
-        f"--include={','.join(PACKAGES.split())}",
-    ]
-    with tempfile.TemporaryDirectory(dir=made.parent, prefix="making-") as work:
-        log = Path(work, "log")
-        with log.open("w") as file:
-            ended = subprocess.run([*command, *hooks, SUITE], cwd=work, stdout=file, stderr=file)
-        if ended.returncode != 0:
-            raise SystemExit(f"mmdebstrap failed:\n{log.read_text()[-4000:]}")
-        Path(work, KERNEL).chmod(0o755)
-        Path(work).rename(made)
-        Path(work).mkdir()
+        f"--architectures={name}",
+        *(f"--include={package}" for package in (*_PACKAGES.split(), f"linux-image-{name}")),
+        f'--extract-hook={build} "$1" {shlex.quote(str(output))}',
+        "bookworm",
+    )
+
+
+def write_checkout(disk: Path, extras: Path) -> None:
+    """Write a disk with the checkout and its bytecode, and with `extras` as `.guest`."""
+    listing = _run("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    tops = {
+        path.partition("/")[0] for path in listing.split("\0") if os.path.lexists(PROJECT / path)
+    }
+    _run(sys.executable, "-m", "compileall", "-q", "actors", "cluster", "raftstore", "raykube")
+    with tempfile.TemporaryDirectory(dir=disk.parent) as copy:
+        _run("cp", "-a", "--", *filter(None, tops), *PROJECT.glob("*.egg-info"), copy)
+        _run("chmod", "-R", "a+rX", copy)
+        shutil.copytree(extras, f"{copy}/.guest")
+        _run("mkfs.ext4", "-q", "-d", copy, disk, "2G")
+
+
+def _run(*command: str | Path) -> str:
+    result = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True)
+    if result.returncode:
+        raise OSError(f"{command[0]} failed:\n{(result.stdout + result.stderr)[-4000:]}")
+    return result.stdout
