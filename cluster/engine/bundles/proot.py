@@ -12,7 +12,7 @@ import subprocess
 from cluster.engine.bundles import proot_loader
 from cluster.engine.executors.bundle import Json
 from cluster.engine.system import linux, paths
-from cluster.engine.tracing import availability, ptrace
+from cluster.engine.tracing import availability
 
 NAME = "proot"
 _PROBE_TIMEOUT_S = 20.0
@@ -39,8 +39,8 @@ exec $real $group --keep-groups -- $real $user $reset -- "$@"
 
 
 def is_needed() -> bool:
-    """Whether the built-in tracer cannot translate paths here. It is tested only on x86-64."""
-    return not ptrace.IS_X86 or bool(availability.why_not())
+    """Whether the built-in tracer cannot run here."""
+    return bool(availability.why_not())
 
 
 def why_not() -> str:
