@@ -64,7 +64,7 @@ class Server:
             "socket": self._socket,
             "socket_for": self._socket_for,
             "host_pids": partial(asyncio.to_thread, namespaces.host_pids),
-            "route_conflict": partial(asyncio.to_thread, used_ranges.route_conflict),
+            "route_conflict": lambda ranges: asyncio.to_thread(used_ranges.route_conflict, ranges),
             "close_ports": self._close_ports,
             "resolve": SystemNetwork().resolve,
             "forward": relays.LoopbackForwards(self._inside_socket).open,
