@@ -88,16 +88,21 @@ class PodNetworks:
         Path(self._folder, uid, _LINKED).touch()
         namespaces.hold(path)
 
-    async def reconnect(self, uid: str, addresses: Sequence[str]) -> bool:
-        """Restore a pod's link and routes. Return False if it should have none. Raises OSError."""
-        if not (path := self.path(uid)):
+    def should_have_link(self, uid: str) -> bool:
+        """Whether a pod is neither stopped nor offline. Pods of raykube 0.4 lack the marker."""
+        if not self.path(uid):
             return False
+        return Path(self._folder, uid, _LINKED).exists() or _has_link(self.link(uid))
+
+    async def reconnect(self, uid: str, addresses: Sequence[str]) -> None:
+        """Restore the link and routes of a pod that should have them. Raises OSError.
+
+        If the pod stops meanwhile, they disappear with its namespace. The pod's end of an existing
+        link is never brought up, because a power fault sets it down.
+        """
         is_deleted = not _has_link(self.link(uid))
-        if is_deleted and not Path(self._folder, uid, _LINKED).exists():
-            return False
-        enter = partial(linux.setns, path)
+        enter = partial(linux.setns, self.path(uid))
         await namespaces.apart(partial(self._connect, uid, addresses, enter, is_new=is_deleted))
-        return True
 
     def _connect(
         self, uid: str, addresses: Sequence[str], enter: Callable[[], None], *, is_new: bool

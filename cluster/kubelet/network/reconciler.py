@@ -14,7 +14,7 @@ from ipaddress import ip_network
 from typing import Literal, TypedDict
 
 from actors.seams import Seams
-from cluster.engine.sandboxes.pod_networks import PodNetworks, gateways
+from cluster.engine.sandboxes.pod_networks import PodNetworks, gateways, namespace_path
 from cluster.kubelet.network import node_network, policy_routing, used_ranges
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.overlay import CHECK_PERIOD_S
@@ -76,9 +76,10 @@ class NetworkReconciler:
         if node_network.recorded(self._data_dir) is None:
             return  # The node has been cleaned up, so nothing would undo a repair.
         self._must_retry = False
-        # Pods are listed before routes, so that a pod that starts meanwhile does not look damaged.
-        pods = self._pods() if self._pods is not None else {}
         try:
+            # A namespace is held only once its routes exist. Pods are therefore listed first, so
+            # that a pod that starts or restarts meanwhile does not look damaged.
+            pods = await asyncio.to_thread(self._with_namespaces, self._current_pods())
             routes = await asyncio.to_thread(routing.routes)
             for part in await asyncio.to_thread(node_network.restore, self._node, routes):
                 log.warning("restored %s after a change by another program", part)
@@ -94,6 +95,12 @@ class NetworkReconciler:
                 log.warning("%s", conflict["message"])
         self._conflicts = conflicts
 
+    def _current_pods(self) -> Pods:
+        return self._pods() if self._pods is not None else {}
+
+    def _with_namespaces(self, pods: Pods) -> Pods:
+        return {uid: pods[uid] for uid in pods if namespace_path(self._data_dir, uid)}
+
     async def _restore_pods(self, pods: Pods, routes: Sequence[TableRoute]) -> list[NetworkFinding]:
         networks = PodNetworks(self._data_dir, gateways(self._node.pod_cidr), node_network.mtu())
         present = {(route.to, route.link) for route in routes if route.table == routing.MAIN}
@@ -103,9 +110,13 @@ class NetworkReconciler:
             if all((ip_network(address), link) in present for address in addresses):
                 continue
             try:
-                if await networks.reconnect(uid, addresses):
-                    log.warning("restored the link and routes of pod %s at %s", uid, addresses[0])
-                    self._repaired_s["the links or routes of pods"] = self._clock.now()
+                if not networks.should_have_link(uid):
+                    continue
+                if self._current_pods().get(uid) != addresses:
+                    continue  # The pod has stopped, and another pod may have its addresses.
+                await networks.reconnect(uid, addresses)
+                log.warning("restored the link and routes of pod %s at %s", uid, addresses[0])
+                self._repaired_s["the links or routes of pods"] = self._clock.now()
             except OSError as error:
                 if networks.path(uid):  # Otherwise the pod has stopped meanwhile.
                     self._must_retry = True

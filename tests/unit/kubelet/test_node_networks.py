@@ -28,7 +28,7 @@ from cluster.engine.system import linux
 from cluster.kubelet.network import node_network, overlay
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.reconciler import NetworkReconciler
-from cluster.kubelet.runtimes import reap
+from cluster.kubelet.runtimes import power_loss, reap
 from cluster.netfilter import (
     command,
     host_resolver,
@@ -563,3 +563,18 @@ def test_an_overlay_moves_from_a_port_that_is_in_use() -> None:
             assert host.overlay_port("over0") == 4799
 
     apart(work)
+
+
+@pytest.mark.needs("pod-networks", "ipv6")
+def test_faults_and_stopped_pods_are_not_repaired(on_a_host: Any, tmp_path: Path) -> None:
+    async def scenario(reconciler: NetworkReconciler, networks: PodNetworks) -> None:
+        assert power_loss.disconnect(str(tmp_path), "uid")
+        eventually(lambda: "linkdown" in shell(f"ip -6 route show {POD[1]}"))
+        await reconciler.reconcile()
+        assert "NO-CARRIER" in shell(f"ip link show {networks.link('uid')}")
+        await networks.detach("uid")
+        eventually(lambda: networks.link("uid") not in shell("ip link"))
+        await reconciler.reconcile()
+        assert reconciler.findings == []
+
+    on_a_host(scenario)
