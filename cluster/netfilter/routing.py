@@ -14,15 +14,24 @@ from cluster.netfilter.netlink import attribute, attributes
 Network = IPv4Network | IPv6Network
 MAIN, LOCAL = 254, 255
 """Table numbers."""
-_GET_ROUTE, _NEW_RULE, _DELETE_RULE, _GET_RULE = 26, 32, 33, 34
+_GET_ROUTE = 26
+_NEW_RULE = 32
+_DELETE_RULE = 33
+_GET_RULE = 34
 _CREATE_EXCLUSIVELY = 0x600
 _HEADER = struct.Struct("=BBxxBxxBI")
 """The family, prefix length, table, type and flags of both `rtmsg` and `fib_rule_hdr`."""
 _NUMBER = struct.Struct("=I")
-_DESTINATION, _LINK, _PRIORITY, _TABLE, _RULE_PROTOCOL = 1, 4, 6, 15, 21
+_DESTINATION = 1
+_LINK = 4
+_PRIORITY = 6
+_TABLE = 15
+_RULE_PROTOCOL = 21
 _FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 _KINDS = {1: "unicast", 2: "local", 6: "blackhole", 7: "unreachable", 8: "prohibit"}
-_CACHED, _INVERTED, _LOOKUP = 0x200, 0x2, 1
+_CACHED = 0x200
+_INVERTED = 0x2
+_LOOKUP = 1
 _OWN_PROTOCOL = bytes([114])
 """Marks raykube's rules. No routing daemon has this number in linux/rtnetlink.h."""
 _GROUPS = (1, 5, 7, 8, 9, 11, 19, 24, 25)

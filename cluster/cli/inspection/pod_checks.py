@@ -23,7 +23,8 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 _POLL_S = 0.5
-_SERVER, _CLIENT = "server", "client"
+_SERVER = "server"
+_CLIENT = "client"
 _FIND_PYTHON = '[ -x "$0" ] && exec "$0" "$@"; exec python3 "$@"'
 _SEE_CONTROLLERS = "see `raykube status` and `raykube logs controller-manager-0`"
 
@@ -218,9 +219,11 @@ def _pod(role: str, node: str, options: Options, arguments: Sequence[str]) -> Ob
             "periodSeconds": 1,
             "failureThreshold": int(options.wait_s) + 1,
         }
+    by_name = {"key": "metadata.name", "operator": "In", "values": [node]}
+    selector = {"nodeSelectorTerms": [{"matchFields": [by_name]}]}
     spec = {
         "containers": [container],
-        "nodeSelector": {"kubernetes.io/hostname": node},
+        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": selector}},
         "tolerations": [{"operator": "Exists"}],
         "restartPolicy": "Never",
         "terminationGracePeriodSeconds": 1,

@@ -22,7 +22,9 @@ PORT = 8471
 _PAYLOAD = b"raykube\n" * 8192
 """This fills many packets, and so detects a wrong MTU."""
 _ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-_TIMEOUT_S, _RETRY_FOR_S, _PAUSE_S = 5.0, 15.0, 0.5
+_TIMEOUT_S = 5.0
+_RETRY_FOR_S = 15.0
+_PAUSE_S = 0.5
 _ERROR_LENGTH_MAX = 300
 
 
