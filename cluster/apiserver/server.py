@@ -203,7 +203,7 @@ class ApiServer:
         self._has_published_cas = False
 
     async def _listen_on_localhost(self, listener: HttpListener, tls: ssl.SSLContext) -> None:
-        """Serve `kubectl port-forward` and SSH tunnels to this host, which connect to localhost."""
+        """Serve `kubectl port-forward` to Ray's pod, which connects to localhost."""
         try:
             await listener.start("127.0.0.1", listener.port, tls)
         except OSError as error:

@@ -163,7 +163,12 @@ class ClusterSpec:
     """The directory of scheduled backups on each host; "" for `backups` in the cluster's own."""
 
     def to_dict(self) -> dict[str, Any]:
-        return asdict(self)
+        fields = asdict(self)
+        # raykube 0.4 rejects unknown fields, and its standbys read the spec during an upgrade.
+        for name in ("cluster_domain", "overlay_port"):
+            if fields[name] == getattr(ClusterSpec, name):
+                del fields[name]
+        return fields
 
     @classmethod
     def from_dict(cls, saved: Mapping[str, Any]) -> ClusterSpec:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import translation
 from cluster.compose.actor_spec_builder import ENCRYPTION, ActorSpecBuilder
@@ -69,7 +71,8 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     config |= front
     if builder.layout.localhost_port:
         config["localhost_port"] = builder.layout.localhost_port
-    elif not server.address.startswith("127."):
+    elif not server.address.startswith("127.") and "KUBERNETES_SERVICE_HOST" in os.environ:
+        # Ray runs in pods. On other hosts, localhost's ports may belong to other clusters.
         config["also_on_localhost"] = True
     if builder.cluster.aux_store:
         config["aux_store"] = [*builder.layout.addresses_of(AUX, AUX.client_port).values()]

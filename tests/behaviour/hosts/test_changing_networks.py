@@ -127,7 +127,8 @@ def test_the_kuberay_examples_command_serves_localhost_and_outer_names(profile: 
     with profile_hosts(profile, 3, registry=False) as hosts:
         user = login(hosts)
         use_name_server(hosts, "10.96.0.10", OUTER)
-        user.run(*head["containers"][0]["lifecycle"]["postStart"]["exec"]["command"])
+        hook = head["containers"][0]["lifecycle"]["postStart"]["exec"]["command"]
+        user.run("env", "KUBERNETES_SERVICE_HOST=10.96.0.1", *hook)
         read_log = "sh", "-c", "cat ~/raykube-up.log"
         eventually(lambda: "Cluster default is" in user.run(*read_log), "the start", 180)
         user.keep_kubeconfig()

@@ -99,6 +99,11 @@ def test_the_domain_and_the_overlay_port_reach_their_components() -> None:
     assert configs["Overlay"]["port"] == 4799
     assert configs["Kubelet"]["cluster_domain"] == configs["DnsServer"]["domain"] == "in"
     assert "cluster.local" not in str(configs)
+    assert ClusterSpec.from_dict(cluster.to_dict()) == cluster
+
+
+def test_a_spec_omits_default_fields_that_the_previous_release_rejects() -> None:
+    assert not {"cluster_domain", "overlay_port"} & ClusterSpec("a", "/a", 16).to_dict().keys()
 
 
 def test_a_dual_stack_cluster_gives_each_part_the_ranges_of_both_families() -> None:
@@ -127,3 +132,16 @@ def test_a_cluster_from_an_older_release_keeps_its_ranges() -> None:
     assert (cluster.service_cidr, cluster.inside) == ("10.17.0.0/16", "10.16.0.0/15")
     assert (cluster.api_service, cluster.dns_address) == ("10.17.0.1", "10.17.0.10")
     assert cluster.free_services == "10.17.0.128/25"
+
+
+def test_api_servers_take_a_port_of_localhost_only_in_pods(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = [Machine(f"192.0.2.{number}", number, number, {}) for number in "12"]
+
+    def takes_port() -> bool:
+        actors = compose.plan(ClusterSpec("a", "/a", 16), hosts).actors
+        return any("also_on_localhost" in c.config for a in actors for c in a.components)
+
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
+    assert takes_port()
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST")
+    assert not takes_port()
