@@ -49,8 +49,6 @@ log = logging.getLogger(__name__)
 
 _KEPT_ATTEMPTS = 2
 _RETRY_S, _RETRY_MAX_S = 2.0, 60.0
-_FIRST_S = 1.0
-"""Delay a new pod's first status by this long. It usually runs by then, which saves a write."""
 _HELD = StartFailure("FaultInjected", "an experiment keeps the container stopped", math.inf)
 
 
@@ -476,8 +474,8 @@ class PodRunner:
         shown = self.mirror() if self.mirror is not None else self.pod
         # Nothing more is reported once cleaned up.
         if shown and not self._gone and not self._reclaimed:
-            is_first = decision.starts_containers and not observed.containers
-            self._node.statuses.set(shown, self._status, _FIRST_S if is_first else 0.0)
+            delay_s = pod_status.report_delay_s(observed, decision, now_s)
+            self._node.statuses.set(shown, self._status, delay_s)
 
     def _event_once_back_off(self, pod: Object, observed: ObservedPod, name: str) -> None:
         old = pod_status.container_statuses(self._status)

@@ -37,6 +37,9 @@ _NEVER_STARTED = {
     "reason": "ContainerStatusUnknown",
     "message": "The container could not be located when the pod was terminated",
 }
+_START_S = 1.0
+"""The time within which a container usually starts."""
+_SPEC_CHANGES = (KillReason.IMAGE_CHANGED, KillReason.RESIZE)
 
 
 def build(
@@ -178,6 +181,25 @@ def _mount(mount: Object) -> Object:
 
 def _is_done_step(last: Container | None) -> bool:
     return last is not None and not last.running and last.exit_code == 0
+
+
+def report_delay_s(observed: ObservedPod, decision: Decision, now_s: float) -> float:
+    """Return how long to withhold a status that a container's start is about to supersede.
+
+    For a new pod, the delay saves a write. After a change of the spec, upstream stops and replaces
+    a container in one sync, so its clients do not see the pod become unready in between.
+    """
+    if not observed.containers:
+        return _START_S if decision.starts_containers else 0.0
+    if decision.is_finished:
+        return 0.0
+    for container in observed.containers:
+        if container.running or container is not observed.latest(container.name):
+            continue
+        is_replaced = observed.intent.attempt(container).kill_reason in _SPEC_CHANGES
+        if is_replaced and now_s < container.finished_at_s + _START_S:
+            return _START_S
+    return 0.0
 
 
 def is_ready(container: Object, observed: ObservedPod) -> bool:

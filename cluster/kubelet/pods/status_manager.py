@@ -81,6 +81,8 @@ class StatusManager:
     async def _send_all(self, uid: str) -> None:
         delay_s = _RETRY_S[0]
         while (wanted := self._wanted.get(uid)) is not None:
+            if uid in self._timers:
+                break  # The latest status is delayed, and its timer resumes sending.
             if await self._send(uid, *wanted):
                 delay_s = _RETRY_S[0]
                 if self._wanted.get(uid, wanted)[1] == wanted[1]:

@@ -420,6 +420,23 @@ def test_a_new_image_restarts_the_container_without_back_off_under_any_policy() 
     assert status(obj, replaced)["containerStatuses"][0]["image"] == "y"
 
 
+def test_the_gap_before_a_new_image_runs_is_reported_only_if_it_lasts() -> None:
+    """The conformance test of a pod's lifecycle expects Ready right after it patches the image."""
+
+    def is_delayed(observed: ObservedPod, since_exit_s: float = 0.0) -> bool:
+        now_s = ended().finished_at_s + since_exit_s
+        return pod_status.report_delay_s(observed, decide(obj, observed), now_s) > 0
+
+    obj = pod()
+    first = decide(obj, ObservedPod())
+    assert not is_delayed(after(first, ended()))
+    obj["spec"]["containers"][0]["image"] = "y"
+    exited = after(decide(obj, after(first, running())), ended())
+    assert is_delayed(exited)
+    assert not is_delayed(exited, since_exit_s=5)
+    assert not is_delayed(after(decide(obj, exited), ended(), running(attempt=1)))
+
+
 def test_a_new_image_restarts_a_sidecar_but_not_an_init_container() -> None:
     obj = pod(init=[sidecar("side"), {"name": "step", "image": "x"}])
     both = running("side"), running("step")

@@ -55,6 +55,23 @@ def test_a_delayed_status_is_sent_when_its_delay_expires(api: Any) -> None:
     assert with_statuses(api, test) == ["Pending"]
 
 
+def test_a_status_keeps_its_delay_while_an_earlier_one_is_in_flight() -> None:
+    async def send() -> None:
+        def set_delayed_status(*_args: Any, **_options: Any) -> None:
+            statuses.set(pod, CREATING, patience_s=LONG_S)
+
+        pod = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}}
+        statuses = StatusManager(client, system_seams())
+        client.patch.side_effect = set_delayed_status
+        statuses.set(pod, RUNNING)
+        await statuses.flush("u")
+        await statuses.stop()
+
+    client = mock.AsyncMock()
+    asyncio.run(send())
+    assert client.patch.await_count == 1
+
+
 def test_waiting_for_a_delayed_status_flushes_it(api: Any) -> None:
     async def test(statuses: StatusManager, pod: dict[str, Any]) -> None:
         statuses.set(pod, CREATING, patience_s=LONG_S)
