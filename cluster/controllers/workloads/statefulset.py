@@ -62,6 +62,9 @@ class StatefulSetController(Controller):
         # Check expectations before reading the pods, so that later events are not counted as seen.
         fresh = self._control.expected.satisfied(key)
         by_ordinal = await self._pods_of(owner)
+        if pods.is_deleting(owner):
+            await self._report_deletion(owner, by_ordinal)
+            return None
         history = await self._history.of(owner, adoption.candidates(self._revisions, owner))
         newest = await self._history.current(owner, history)
         update = newest["metadata"]["name"]
@@ -69,11 +72,19 @@ class StatefulSetController(Controller):
         now_s = self.clock.wall()
         status = decision.status_of(owner, by_ordinal, current["metadata"]["name"], update, now_s)
         async with then_write_status(lambda _: self._write_status(owner, status)):
-            if fresh and not pods.is_deleting(owner):
+            if fresh:
                 await self._act(key, owner, by_ordinal, current, newest)
         live = {update, meta.name(current), *map(decision.revision_of, by_ordinal.values())}
         await self._history.truncate(owner, history, live)
         return when_available(owner, by_ordinal.values(), now_s)
+
+    async def _report_deletion(self, owner: Object, by_ordinal: dict[int, Object]) -> None:
+        """Write only the status. The garbage collector would delete each new revision again."""
+        recorded = owner.get("status") or {}
+        current = recorded.get("currentRevision", "")
+        update = recorded.get("updateRevision", "")
+        status = decision.status_of(owner, by_ordinal, current, update, self.clock.wall())
+        await self._write_status(owner, status)
 
     async def _current_revision(self, owner: Object, history: Sequence[Object]) -> Object | None:
         """Return the revision that the status names. A stale cache must not lift a partition."""

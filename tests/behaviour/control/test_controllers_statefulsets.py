@@ -200,3 +200,18 @@ def test_a_pod_is_created_once_a_pod_with_the_same_name_is_deleted(control_plane
         await plane.until(settled(plane))
 
     control_plane(test)
+
+
+def test_a_set_that_is_being_deleted_creates_no_revision(control_plane):
+    """In a foreground deletion, the garbage collector would delete each new one, without end."""
+
+    async def test(plane):
+        await start(plane, replicas=1)
+        await plane.until(settled(plane))
+        await change(plane, {"metadata": {"finalizers": ["example.com/hold"]}})
+        await plane.client.delete("statefulsets.apps", "db", "default")
+        await change(plane, image("v2"))
+        await plane.until(settled(plane))
+        assert len(await plane.items("controllerrevisions.apps")) == 1
+
+    control_plane(test)
