@@ -11,6 +11,8 @@ from actors.seams import Seams
 
 Config = Mapping[str, Any]
 """JSON-like values only, so that a config can be sent, printed and stored."""
+CANNOT_WRITE = "CannotWrite"
+"""The `Health.reason` of a running component whose requests keep failing."""
 
 
 @dataclass(frozen=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 from actors.seams.clock import TimerHandle
@@ -12,6 +13,7 @@ from actors.simulation.process import Process
 from actors.simulation.trace import Trace
 
 EPOCH_S = 1_700_000_000.0
+_ROUNDING_S = 1e-6
 
 
 class MachineClock:
@@ -22,6 +24,8 @@ class MachineClock:
         self._base_s, self._origin_s = 1000.0, loop.time()
         self.rate = 1.0
         self.wall_offset_s = 0.0
+        self.suspended_s = 0.0
+        """The total virtual time for which the host has been suspended."""
 
     def now(self) -> float:
         return self._base_s + (self._loop.time() - self._origin_s) * self.rate
@@ -37,11 +41,31 @@ class MachineClock:
         """Shift the wall clock. The monotonic clock is not affected."""
         self.wall_offset_s += offset_s
 
+    def skip(self, suspended_s: float) -> None:
+        """Take a suspend that has just finished out of the monotonic time."""
+        self._base_s -= suspended_s * self.rate
+        self.suspended_s += suspended_s
+
+
+@dataclass(slots=True)
+class _Timer:
+    callback: Callable[..., Any]
+    args: tuple[Any, ...]
+    due_s: float
+    """The virtual time, not counting the host's suspends."""
+    handle: TimerHandle | None = None
+
+    def cancel(self) -> None:
+        if self.handle is not None:
+            self.handle.cancel()
+            self.handle = None
+
 
 class SimulatedClock:
     """The clock of one simulated process.
 
-    Timers are deferred while the process is paused, and dropped when it dies.
+    Timers are deferred while the process is paused, postponed by a suspend of its host, and
+    dropped when the process dies.
     """
 
     def __init__(
@@ -66,14 +90,22 @@ class SimulatedClock:
 
     def call_later(self, delay_s: float, callback: Callable[..., Any], *args: Any) -> TimerHandle:
         delay_s = max(0.0, delay_s) / self._machine.rate
-        timer: TimerHandle = self._loop.call_later(
-            delay_s, self._process.run, self._fire, callback, args
-        )
+        timer = _Timer(callback, args, self._loop.time() - self._machine.suspended_s + delay_s)
+        self._schedule(timer, delay_s)
         return timer
 
-    def _fire(self, callback: Callable[..., Any], args: tuple[Any, ...]) -> None:
+    def _schedule(self, timer: _Timer, delay_s: float) -> None:
+        timer.handle = self._loop.call_later(delay_s, self._process.run, self._fire, timer)
+
+    def _fire(self, timer: _Timer) -> None:
+        left_s = timer.due_s + self._machine.suspended_s - self._loop.time()
+        if left_s > _ROUNDING_S:
+            if timer.handle is not None:
+                self._schedule(timer, left_s)
+            return
+        timer.handle = None  # Simulations run without the collector of reference cycles.
         self._trace.add_text(self._loop.time(), "timer", self._process.host)
-        callback(*args)
+        timer.callback(*timer.args)
 
 
 def _wake(future: asyncio.Future[None]) -> None:

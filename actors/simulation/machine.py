@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 from collections.abc import Callable
 from typing import Any
@@ -54,6 +55,17 @@ class Machine:
         if self.process is not None:
             self.process.resume()
             self.fabric.heal()
+
+    async def suspend(self, duration_s: float) -> None:
+        """Suspend the host. Unlike in a pause, its monotonic clock and its timers stop too."""
+        if self.process is None or self.process.paused:
+            return
+        process = self.process
+        self.pause()
+        await asyncio.sleep(duration_s)
+        if process is self.process and process.paused:  # No other fault has woken the host.
+            self.clock.skip(duration_s)
+            self.resume()
 
     def touch_disk(self, process: Process, operation: str, facts: tuple[Any, ...]) -> None:
         """Trace a disk operation, and cut the power if a power failure is scheduled for this

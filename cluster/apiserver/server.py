@@ -298,7 +298,7 @@ class ApiServer:
         secured = self._security = security.compose(
             self._egress, settings, self._served, self._feed
         )
-        statuses = ComponentStatuses(store.status, self._lease, lambda: seams.clock.wall())
+        statuses = ComponentStatuses(store.status, self._lease, seams.clock)
         bindings = resources.find("v1/bindings")
         self._catalogue.ask([*secured.reviews.resources, *statuses.resources, bindings])
         self._files += secured.files

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from actors import prometheus
-from actors.component import Config, Health
+from actors.component import CANNOT_WRITE, Config, Health
 from actors.seams import Seams
 from actors.tasks import Tasks, end
 from cluster.client.config import ClientConfig
@@ -70,6 +70,10 @@ class Elected(ABC):
         """Return the number of objects that a new leader would have to list."""
         return 0
 
+    def write_problem(self) -> str:
+        """Return why the leader's work cannot write to the API, or ""."""
+        return ""
+
     def metrics(self) -> Iterable[str]:
         """Return the component's metrics as lines of Prometheus text."""
         return ()
@@ -127,4 +131,7 @@ class Elected(ABC):
             cause = "cancelled" if self._task.cancelled() else repr(self._task.exception())
             return Health(False, f"ended: {cause}", failed=True)
         leads = self._elector.leading
-        return Health(True, "leads" if leads else "stands by", {"leader": leads, **self.facts()})
+        facts = {"leader": leads, **self.facts()}
+        if problem := self._elector.outage.problem or self.write_problem():
+            return Health(False, problem, facts | {"reason": CANNOT_WRITE})
+        return Health(True, "leads" if leads else "stands by", facts)

@@ -19,6 +19,7 @@ from actors.seams import Seams
 from actors.seams.clock import until_tick_s
 from actors.tasks import alongside
 from cluster.client.errors import ClientError
+from cluster.client.outage import Outage
 from cluster.client.rest import Client, Object
 from cluster.client.term import Term
 from cluster.client.timeouts import timeout
@@ -65,6 +66,7 @@ class LeaderElector:
         if not lease_s > renew_s > retry_s * self.jitter > 0:
             raise ValueError(f"need lease > renew > 1.2 retry: {lease_s}, {renew_s}, {retry_s}")
         self.identity = identity
+        self.outage = Outage(seams.clock)
         self._term: Term | None = None
         self._terms = 0
         self._client = client
@@ -171,9 +173,13 @@ class LeaderElector:
         begun_s = self._seams.clock.now()
         try:
             async with timeout(self._seams.clock, timeout_s):
-                return await self._take_or_renew()
+                is_held = await self._take_or_renew()
+            self.outage.record_success()
+            return is_held
         except (ApiError, ClientError, TimeoutError) as error:
             log.debug("%s: %r", self._name, error)
+            cause = str(error) or "the API server does not respond"
+            self.outage.record_failure(f"failed to access the Lease {self._name}: {cause}")
             return False
         finally:
             self._took(self._seams.clock.now() - begun_s)

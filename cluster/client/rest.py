@@ -8,7 +8,7 @@ import contextlib
 import copy
 import dataclasses
 import re
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
 
 from actors.seams import Seams
@@ -69,6 +69,8 @@ class Client:
         self.term = term
         self.on_warning: Callable[[str], None] | None = None
         """Receives the text of each Warning header."""
+        self.replace_token: Callable[[str], Awaitable[str]] | None = None
+        """Receives a rejected token. If it returns another token, the request is repeated once."""
         self._tls = config.tls()
         self.metrics = metrics or RequestMetrics()
         self._transport = Transport(
@@ -225,8 +227,7 @@ class Client:
         target = with_query(path(resource_of(resource), namespace), query)
         body = json_codec.encode(_delete_options(None, propagation, None, None))
         headers = {"Content-Type": "application/json"}
-        request = self._request("DELETE", target, headers, body)
-        response = await self._transport.request(request, timeout_s)
+        response = await self._send("DELETE", target, headers, body, timeout_s)
         if not 200 <= response.status < 300:
             raise _error_of(response.status, response.body)
 
@@ -278,14 +279,21 @@ class Client:
         headers: Mapping[str, str] | None = None,
     ) -> Response:
         """Send any request and return the response, whatever its status."""
-        request = self._request(method, path, headers or {}, body or b"")
-        return await self._transport.request(request, self.timeout_s)
+        return await self._send(method, path, headers or {}, body or b"", self.timeout_s)
 
     async def stream(
         self, method: str, path: str, *, headers: Mapping[str, str] | None = None, body: bytes = b""
     ) -> Stream:
         """Open a streamed response, such as logs. Raises ApiError for a status from 300."""
-        request = self._request(method, path, headers or {}, body)
+        token = self.token
+        try:
+            return await self._open_stream(self._request(method, path, headers or {}, body))
+        except ApiError as error:
+            if error.code != 401 or not await self._renew_token(token):
+                raise
+        return await self._open_stream(self._request(method, path, headers or {}, body))
+
+    async def _open_stream(self, request: Request) -> Stream:
         stream = await self._transport.stream(request, self.timeout_s)
         if stream.status < 300:
             return stream
@@ -297,6 +305,24 @@ class Client:
     async def close(self) -> None:
         """Close all connections. Requests in progress fail."""
         await self._transport.close()
+
+    async def _send(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes, timeout_s: float
+    ) -> Response:
+        token = self.token
+        request = self._request(method, target, headers, body)
+        response = await self._transport.request(request, timeout_s)
+        # A request that was rejected with 401 had no effect, so even a write can be repeated.
+        if response.status == 401 and await self._renew_token(token):
+            request = self._request(method, target, headers, body)
+            response = await self._transport.request(request, timeout_s)
+        return response
+
+    async def _renew_token(self, rejected: str) -> bool:
+        """Try to replace a rejected token, and return whether the client now has another one."""
+        if self.replace_token is not None:
+            self.token = await self.replace_token(rejected)
+        return self.token != rejected
 
     def _request(
         self, method: str, target: str, more: Mapping[str, str], body: bytes = b""

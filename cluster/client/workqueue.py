@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Iterator
 
@@ -10,7 +11,7 @@ from actors import prometheus
 from actors.backoff import exponential_s
 from actors.prometheus import Histogram
 from actors.seams import Clock
-from actors.seams.clock import TimerHandle
+from actors.seams.clock import JUMP_CHECK_S, TimerHandle, WallTimer
 
 BOUNDS_S = (0.0001, 0.001, 0.01, 0.1, 1.0, 10.0, 100.0)
 """Upper bounds of the histogram buckets, in seconds."""
@@ -45,6 +46,7 @@ class WorkQueue:
         self._working: set[str] = set()
         self._failures: dict[str, int] = {}
         self._timers: dict[str, tuple[float, TimerHandle]] = {}
+        self._jump_timer: WallTimer | None = None
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._closed = False
         self.overflowed = False
@@ -64,7 +66,11 @@ class WorkQueue:
             self._push(key)
 
     def add_after(self, key: str, delay_s: float) -> None:
-        """Add a key after a delay. If the key is already scheduled, the earlier time applies."""
+        """Add a key after a delay. If the key is already scheduled, the earlier time applies.
+
+        A jump of the wall clock cuts the delay short, because many delays are derived from a date,
+        such as a CronJob's next run.
+        """
         if delay_s <= 0:
             self.add(key)
             return
@@ -78,6 +84,8 @@ class WorkQueue:
             self.overflowed = True
             return
         self._timers[key] = (due_s, self.clock.call_later(delay_s, self._due, key))
+        if delay_s > JUMP_CHECK_S and self._jump_timer is None:
+            self._jump_timer = WallTimer(self.clock, math.inf, self._add_delayed_keys)
 
     def add_rate_limited(self, key: str) -> None:
         """Add a key after a back-off delay, which doubles with each call until `forget` resets
@@ -122,9 +130,7 @@ class WorkQueue:
     def close(self) -> None:
         """Discard the queued keys and make the workers exit."""
         self._closed = True
-        for _, timer in self._timers.values():
-            timer.cancel()
-        self._timers.clear()
+        self._cancel_timers()
         self._ready.clear()
         self._dirty.clear()
         while self._waiters:
@@ -132,7 +138,22 @@ class WorkQueue:
 
     def _due(self, key: str) -> None:
         del self._timers[key]
+        if not self._timers:
+            self._cancel_timers()
         self.add(key)
+
+    def _add_delayed_keys(self) -> None:
+        for key in self._timers:
+            self.add(key)
+        self._cancel_timers()
+
+    def _cancel_timers(self) -> None:
+        for _, timer in self._timers.values():
+            timer.cancel()
+        self._timers.clear()
+        if self._jump_timer is not None:
+            self._jump_timer.cancel()
+            self._jump_timer = None
 
     def _push(self, key: str) -> None:
         self._ready.append(key)

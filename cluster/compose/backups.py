@@ -16,6 +16,7 @@ from typing import NamedTuple
 from actors import state_files
 from actors.component import Config, Health
 from actors.seams import Seams, system_seams
+from actors.seams.clock import sleep_until
 from actors.tasks import Tasks
 from cluster.compose import copies, store_access
 from cluster.compose.actor_spec_builder import ENCRYPTION
@@ -224,7 +225,9 @@ class ScheduledBackups:
         every_s = self._config["every_s"]
         await self._clock.sleep(min(every_s, RETRY_S))  # The store starts at the same time.
         while True:
-            await self._clock.sleep(wait_s(self._times(), every_s, self._clock.wall()))
+            now_s = self._clock.wall()
+            if not await sleep_until(self._clock, now_s + wait_s(self._times(), every_s, now_s)):
+                continue
             try:
                 await asyncio.to_thread(self._back_up)
                 self._problem = ""

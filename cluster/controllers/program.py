@@ -62,6 +62,7 @@ class Manager(Elected):
         self._kinds = kinds
         self._running: list[Controller] = []
         self._informers: Informers | None = None
+        self._accounts: Accounts | None = None
 
     async def start(self, seams: Seams, config: Config) -> None:
         self._config = dict(config)
@@ -72,6 +73,9 @@ class Manager(Elected):
 
     def cached_objects(self) -> int:
         return self._informers.cached_objects() if self._informers is not None else 0
+
+    def write_problem(self) -> str:
+        return self._accounts.problem() if self._accounts is not None else ""
 
     def metrics(self) -> Iterable[str]:
         for controller in self._running:
@@ -90,7 +94,7 @@ class Manager(Elected):
 
     async def work(self, context: Context, kinds: Sequence[type[Controller]]) -> None:
         """Instantiate the controller classes in `kinds`, and run them until cancelled."""
-        accounts = Accounts(context.client, context.seams)
+        accounts = self._accounts = Accounts(context.client, context.seams)
         own = {
             kind: kind.account
             for kind in kinds
@@ -105,6 +109,7 @@ class Manager(Elected):
             ]
             await run_controllers(self._running)
         finally:
+            self._accounts = None
             await end(renewal)
             await accounts.close()
 

@@ -20,7 +20,8 @@ class TokenBuckets:
     def spend(self, key: Hashable, now_s: float) -> bool:
         """Take a token from the key's bucket, and return whether one was available."""
         left, since_s = self._buckets.pop(key, (self._burst, now_s))
-        left = min(self._burst, left + (now_s - since_s) * self._per_s)
+        elapsed_s = max(0.0, now_s - since_s)  # A wall clock can be set back.
+        left = min(self._burst, left + elapsed_s * self._per_s)
         allowed = left >= 1
         self._buckets[key] = (left - allowed, now_s)
         if len(self._buckets) > self._keys_max:

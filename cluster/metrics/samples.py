@@ -56,6 +56,11 @@ class NodeSamples:
 
     node: Point | None = None
     containers: dict[PodKey, dict[str, Point]] = field(default_factory=dict)
+    clock_offset_s: float = field(default=0.0, compare=False)
+    """How far the node's clock, which dates the samples, is ahead of the scraper's."""
+
+    def is_stale(self, at_s: float, now_s: float) -> bool:
+        return now_s + self.clock_offset_s - at_s >= STALE_S
 
 
 @dataclass(slots=True)
@@ -104,6 +109,7 @@ class ScrapedPage:
                 samples.containers.setdefault((namespace, pod), {})[container] = point
             else:
                 samples.node = point
+                samples.clock_offset_s = point.at_s - now_s
         return samples
 
 
@@ -137,9 +143,13 @@ class Samples:
         """
         last = self._last.get(node)
         if last is not None and last.node and found.node:
-            if found.node.at_s - last.node.at_s < MIN_WINDOW_S:
+            window_s = found.node.at_s - last.node.at_s
+            if abs(window_s) < MIN_WINDOW_S:
                 return
-            self._before[node] = last
+            if window_s > 0:
+                self._before[node] = last
+            else:  # The node's clock was set back.
+                self._before.pop(node, None)
         self._last[node] = found
         if last is not None:
             self._forget_pods(node, last.containers.keys() - found.containers.keys())
@@ -160,7 +170,7 @@ class Samples:
         last, before = self._last.get(name), self._before.get(name)
         if last is None or last.node is None or before is None or before.node is None:
             return None
-        return used(last.node, before.node) if now_s - last.node.at_s < STALE_S else None
+        return None if last.is_stale(last.node.at_s, now_s) else used(last.node, before.node)
 
     def pod(self, key: PodKey, now_s: float) -> dict[str, WindowUsage] | None:
         """Return the usage of each container of a pod, or None if any of them is unknown."""
@@ -170,7 +180,7 @@ class Samples:
         usages = {}
         for name, point in self._last[node].containers[key].items():
             usage = used(point, before.get(name))
-            if usage is None or now_s - usage.at_s >= STALE_S:
+            if usage is None or self._last[node].is_stale(usage.at_s, now_s):
                 return None
             usages[name] = usage
         return usages

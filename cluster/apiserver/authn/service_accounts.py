@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from actors import prometheus
 from actors.seams import Seams
+from actors.seams.clock import TOLERATED_SKEW_S
 from cluster.apiserver.authn.account_users import groups, username
 from cluster.apiserver.authn.signers import Signer
 from cluster.apiserver.authn.user import InvalidToken, TokenIdentity, User, authenticated
@@ -221,7 +222,8 @@ class ServiceAccountTokens:
         ends, begins = claims.get("exp"), claims.get("nbf", 0)
         if not isinstance(ends, (int, float)) or ends <= now_s:
             raise InvalidToken("service account token has expired")
-        if not isinstance(begins, (int, float)) or begins > now_s + LEEWAY_S:
+        # The issuer may be an API server whose clock is ahead.
+        if not isinstance(begins, (int, float)) or begins > now_s + TOLERATED_SKEW_S:
             raise InvalidToken("service account token is not valid yet")
 
     async def _refuse_gone(self, bound: BoundObject) -> None:

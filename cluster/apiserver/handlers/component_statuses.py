@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
+from actors.seams.clock import TOLERATED_SKEW_S, Clock
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.negotiation import wanted
 from cluster.apiserver.response_encoder import ResponseEncoder
@@ -25,6 +26,8 @@ RESOURCE = resources.find("v1/componentstatuses")
 ELECTED = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 STORE = "etcd"
 WARNING = "v1 ComponentStatus is deprecated in v1.19+"
+RENEWAL_S = 2.5
+"""A leader renews its Lease within this time."""
 
 
 class ComponentStatuses:
@@ -40,9 +43,9 @@ class ComponentStatuses:
         self,
         members: Callable[[], Awaitable[Sequence[MemberStatus]]],
         lease: Callable[[str], Object | None],
-        now_s: Callable[[], float],
+        clock: Clock,
     ) -> None:
-        self._members, self._lease, self._now_s = members, lease, now_s
+        self._members, self._lease, self._clock = members, lease, clock
 
     def has(self, target: Target) -> bool:
         return target.resource_key == "v1/componentstatuses"
@@ -55,7 +58,7 @@ class ComponentStatuses:
         found = await self._found()
         accepted = wanted(request.headers.get("accept", ""))
         include = request.parameter("includeObject")
-        encoder = ResponseEncoder(RESOURCE, accepted, include, self._now_s())
+        encoder = ResponseEncoder(RESOURCE, accepted, include, self._clock.wall())
         if target.verb == "list":
             encoded = ((name, json_codec.encode(obj)) for name, obj in found.items())
             return await encoder.many(
@@ -69,7 +72,7 @@ class ComponentStatuses:
         return await encoder.one(json_codec.encode(found[target.name]))
 
     async def _found(self) -> dict[str, Object]:
-        problems = {name: self._problem(lease) for name, lease in ELECTED.items()}
+        problems = {name: await self._problem(lease) for name, lease in ELECTED.items()}
         for number, problem in enumerate(await self._store_problems()):
             problems[f"{STORE}-{number}"] = problem
         return {name: _component(name, problem) for name, problem in sorted(problems.items())}
@@ -84,12 +87,15 @@ class ComponentStatuses:
         except (StoreError, TimeoutError) as error:
             return [str(error) or type(error).__name__]
 
-    def _problem(self, name: str) -> str:
+    async def _problem(self, name: str) -> str:
         spec = (self._lease(name) or {}).get("spec") or {}
         if not spec.get("holderIdentity") or not spec.get("renewTime"):
             return f"no {name} leads"
-        silent_s = self._now_s() - meta.parse_time(spec["renewTime"])
+        silent_s = self._clock.wall() - meta.parse_time(spec["renewTime"])
         late = silent_s > spec.get("leaseDurationSeconds", 0)
+        if late and silent_s < TOLERATED_SKEW_S:  # The leader's clock may be behind.
+            await self._clock.sleep(RENEWAL_S)
+            late = (self._lease(name) or {}).get("spec", spec) == spec
         return f"the leader of {name} was last heard of {silent_s:.0f} s ago" if late else ""
 
 

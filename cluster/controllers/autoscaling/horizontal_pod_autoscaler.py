@@ -90,7 +90,8 @@ class HorizontalPodAutoscalerController(Controller):
         scale = await self._get_scale(scaler)
         if scale is None:
             return
-        current, now_s = _replicas(scale, "spec"), self.clock.wall()
+        current = _replicas(scale, "spec")
+        now_s = self.clock.now()  # A clock step must not lengthen or skip a stabilization window.
         memory = state.memory = state.memory or decision.Memory.starting_at(current, now_s)
         low, high = int(spec.get("minReplicas", 1)), int(spec["maxReplicas"])
         status["currentReplicas"] = current
@@ -120,7 +121,7 @@ class HorizontalPodAutoscalerController(Controller):
         if desired == current:
             status["desiredReplicas"] = desired
         elif await self._rescale(scaler, desired, reason):
-            memory.changes.append((self.clock.wall(), desired - current))
+            memory.changes.append((self.clock.now(), desired - current))
 
     async def _get_scale(self, scaler: Object) -> Object | None:
         reference = scaler["spec"]["scaleTargetRef"]

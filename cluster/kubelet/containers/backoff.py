@@ -38,6 +38,16 @@ def restart_at_s(backoff: Backoff | None, ended_at_s: float, limits: Limits) -> 
     return ended_at_s + backoff.delay_s
 
 
+def restart_after_clock_step_s(backoff: Backoff | None, now_s: float) -> float:
+    """Return the restart time of a container whose exit is dated in the future.
+
+    The delay counts from the last restart, unless that also happened before the clock was set back.
+    """
+    if backoff is None or backoff.restarted_at_s > now_s:
+        return now_s
+    return backoff.restarted_at_s + backoff.delay_s
+
+
 def after_restart(
     backoff: Backoff | None, ended_at_s: float, now_s: float, limits: Limits
 ) -> Backoff:

@@ -171,6 +171,8 @@ class ImageManager:
         now_s = self._clock.wall()
         if failed is None or now_s >= failed.until_s:
             return
+        if now_s + failed.delay_s < failed.until_s:  # The clock was set back.
+            return
         text = f'Back-off pulling image "{request.image}"'
         if not failed.told:
             tell("Normal", "BackOff", text)

@@ -13,6 +13,7 @@ from functools import partial
 
 from actors import failures
 from actors.backoff import exponential_s
+from actors.seams.clock import JumpDetector, WallTimer
 from actors.tasks import Tasks
 from cluster.client import ClientError
 from cluster.client.pods import remove_now
@@ -79,6 +80,7 @@ class PodRunner:
         self._probers: dict[str, ContainerProber] = {}
         self.probe_results = ProbeResults()
         clock = node.seams.clock
+        self._clock_jumps = JumpDetector(node.seams.clock)
         self._seen_s = clock.now()
         self._killer = ContainerKiller(clock, self._pre_stop, self._stop_container, self.wake)
         self._gone = False
@@ -273,7 +275,8 @@ class PodRunner:
         if not self._wake.is_set():
             timer = None
             if delay_s is not None:
-                timer = self._node.seams.clock.call_later(max(0.0, delay_s), self.wake)
+                clock = self._node.seams.clock
+                timer = WallTimer(clock, clock.wall() + delay_s, self.wake)
             try:
                 await self._wake.wait()
             finally:
@@ -287,6 +290,8 @@ class PodRunner:
 
     async def _sync(self) -> float | None:
         """Sync the pod once, and return the maximum delay before the next sync."""
+        if self._clock_jumps.has_jumped():
+            self._reset_deadlines()
         if not self._status:
             known = self._node.runtime.containers(self.uid)
             self._lost = recovery.lost_containers(self.pod, known, self._node.seams.clock.wall())
@@ -322,10 +327,20 @@ class PodRunner:
             else:
                 await self._finish(pod)
         wake_s = math.inf if decision.wake_at_s is None else decision.wake_at_s
-        wake_s = min(wake_s, self._token_due_s() if runs_on else math.inf)
+        if runs_on:
+            # A token stays overdue if the pod's volumes could not be refreshed.
+            token_s = self._token_due_s()
+            wake_s = min(wake_s, token_s if token_s > now_s else now_s + _RETRY_S)
         if runs_on and self._reservation.defers_resize:
             wake_s = min(wake_s, now_s + pod_reservation.RETRY_S)
         return None if wake_s == math.inf else wake_s - self._node.seams.clock.wall()
+
+    def _reset_deadlines(self) -> None:
+        """Make the tokens and failed starts due, because a clock jump has voided their dates."""
+        self._node.tokens.expire(self.uid)
+        now_s = self._node.seams.clock.wall()
+        for name, failure in self._failures.items():
+            self._failures[name] = replace(failure, retry_at_s=now_s)
 
     def _decide(self) -> tuple[Object, Decision]:
         """Return the current pod and its next step, whose intent is recorded first."""

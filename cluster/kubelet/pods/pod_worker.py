@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from actors.seams.clock import JUMP_S
 from cluster.engine.interface.containers import Container
 from cluster.kubelet.allocation.resizing import AllocatedResources
 from cluster.kubelet.containers import backoff
@@ -536,6 +537,8 @@ class _Sync:
         if attempt.image != container.get("image", "") or attempt.kill_reason == KillReason.RESIZE:
             entry = None  # The change may have fixed the cause of the crashes.
         at_s = backoff.restart_at_s(entry, last.finished_at_s, self._limits)
+        if last.finished_at_s > self._now_s + JUMP_S:
+            at_s = backoff.restart_after_clock_step_s(entry, self._now_s)
         if attempt.generation != self._intent.generation and _restarts_all(container, last):
             # Upstream has no back-off here, and JobSet's in-place restarts rely on that.
             last_start_s = entry.restarted_at_s if entry else at_s

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 from actors.seams import Seams
 from cluster.client import Client
-from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 TOKENS = "serviceaccounts/token"
@@ -48,6 +47,12 @@ class Tokens:
         """Return the earliest wall time at which one of a pod's tokens must be renewed."""
         return min((held.renew_s for held in self._held.get(uid, {}).values()), default=None)
 
+    def expire(self, uid: str) -> None:
+        """Make a pod's tokens due for renewal."""
+        held = self._held.get(uid, {})
+        for name, cached in held.items():
+            held[name] = _CachedToken(cached.token, self._seams.clock.wall())
+
     def forget(self, uid: str) -> None:
         self._held.pop(uid, None)
 
@@ -66,6 +71,7 @@ class Tokens:
             "serviceaccounts", request, metadata["namespace"], subresource="token", name=account
         )
         now_s = self._seams.clock.wall()
-        life_s = meta.parse_time(answer["status"]["expirationTimestamp"]) - now_s
+        # The expiration timestamp is from the API server's clock, which may differ from ours.
+        life_s = answer["spec"]["expirationSeconds"]
         jitter = self._seams.randomness.uniform(0.95, 1.0)
         return _CachedToken(answer, now_s + min(life_s * OLD, MAX_AGE_S) * jitter)

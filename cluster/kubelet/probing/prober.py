@@ -166,7 +166,7 @@ class ContainerProber:
         if not self._was_ready:
             return first_probe_s(kind, settings, self._started_s, self._phase_s, now_s) - now_s
         # After a kubelet restart, the probes of all pods must not run at the same moment.
-        delay_s = max(0.0, self._started_s + settings.initial_delay_s - now_s)
+        delay_s = max(0.0, min(self._started_s, now_s) + settings.initial_delay_s - now_s)
         return delay_s + self._seams.randomness.uniform(0, settings.period_s)
 
     def _count(self, kind: str, succeeded: bool, settings: ProbeSettings) -> bool:

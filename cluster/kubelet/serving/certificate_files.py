@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime
 import os
+import time
 from dataclasses import dataclass
 
 from cryptography import x509
@@ -26,6 +27,11 @@ class Pair:
     key: str
     begins_s: float
     ends_s: float
+
+    @property
+    def is_premature(self) -> bool:
+        """Whether the certificate is not valid yet on the host's clock, which OpenSSL uses."""
+        return self.begins_s > time.time()
 
 
 def read(cert: str, key: str) -> Pair:
@@ -57,7 +63,7 @@ class CertificateFile:
             own = read(self._path, self._path)
         except (OSError, ValueError):
             return first
-        return own if own.ends_s > first.ends_s else first
+        return own if own.ends_s > first.ends_s and not own.is_premature else first
 
     def save(self, cert: bytes, key: bytes) -> Pair:
         """Store a new certificate and key.

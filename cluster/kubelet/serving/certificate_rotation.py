@@ -15,6 +15,7 @@ from cryptography.x509.oid import NameOID
 from actors import prometheus
 from actors.backoff import Backoff
 from actors.seams import Seams
+from actors.seams.clock import sleep_until
 from cluster.client import Client, ClientError
 from cluster.kubelet.serving.certificate_files import CertificateFile, Pair
 from cluster.machinery.meta import Object
@@ -81,7 +82,12 @@ class Rotation:
     async def run(self) -> None:
         backoff = Backoff(RETRY_S, RETRY_MAX_S)
         while True:
-            await self._seams.clock.sleep(self._due_in_s(self._file.current()))
+            pair = self._file.current()
+            if not await sleep_until(self._seams.clock, self._due_s(pair)):
+                # After a step back, only the initial certificate may be valid.
+                if (valid := self._file.current()) != pair:
+                    self._use(valid)
+                continue
             try:
                 await self.renew()
                 backoff.reset()
@@ -99,10 +105,9 @@ class Rotation:
             *prometheus.family(errors, "counter", [({}, self._failures)]),
         ]
 
-    def _due_in_s(self, pair: Pair) -> float:
+    def _due_s(self, pair: Pair) -> float:
         part = EARLIEST + SPREAD * self._seams.randomness.random()
-        due_s = pair.begins_s + part * (pair.ends_s - pair.begins_s)
-        return max(0.0, due_s - self._seams.clock.wall())
+        return pair.begins_s + part * (pair.ends_s - pair.begins_s)
 
     async def renew(self) -> None:
         """Request, await and use a new certificate. Raises RequestDenied or a client error."""
@@ -111,6 +116,8 @@ class Rotation:
         certificate = await self._answer(made["metadata"]["name"])
         pair = self._file.save(certificate, key_pem(key))
         self._use(pair)
+        if pair.is_premature:  # Without a back-off, `run` would request the next one at once.
+            raise ValueError("the new certificate is not valid yet: correct this host's clock")
         log.info("renewed the %s certificate", self._wanted.usage)
 
     async def _answer(self, name: str) -> bytes:

@@ -117,7 +117,7 @@ class StatsPages:
             newest, now_s = self._newest, self._seams.clock.wall()
             if newest is not None and 0 <= now_s - newest.at_s < KEPT_S:
                 return newest
-            if self._base is None or now_s - self._base.at_s > BASE_S:
+            if self._base is None or not 0 <= now_s - self._base.at_s <= BASE_S:
                 self._base = newest
             self._newest = await self._measure()
             return self._newest

@@ -28,6 +28,9 @@ MANAGER = ("kill", "pause", "pause_midway", "kill_midway", "cut_off", "cut_off",
 SERVER = ("kill", "pause", "store_cut", "store_lag", "store_loss", "reset", "answers_lost")
 NODE = ("kill", "power_off", "cut_off", "unready")
 SCHEDULER = ("kill", "pause", "cut_off")
+SUSPEND = ("suspend", "suspend_midway")
+CLOCK = (*SUSPEND, "clock_ahead", "clock_behind")
+STEPS_S = (5.0, 180.0, 7200.0)
 
 
 def plan(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
@@ -54,6 +57,21 @@ def plan(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
         kind, target = randomness.choice(kinds), randomness.choice(targets)
         faults.append(Fault(at_s, kind, target, lasts_s))
         at_s += randomness.expovariate(1 / pace_s)
+    return faults
+
+
+def plan_clock_faults(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
+    """Generate suspends and clock steps on random hosts, from now on."""
+    hosts = [*world.servers, *world.managers, *world.schedulers, *world.nodes]
+    faults = []
+    at_s = world.loop.time()
+    while at_s < until_s:
+        lasts_s = min(randomness.uniform(1.0, 20.0), until_s - at_s)
+        host = randomness.choice(hosts)
+        # A simulated container starts and exits at a date, so a step would change its behaviour.
+        kind = randomness.choice(SUSPEND if host in world.nodes else CLOCK)
+        faults.append(Fault(at_s, kind, host, lasts_s))
+        at_s += randomness.expovariate(1 / 3.0)
     return faults
 
 
@@ -119,6 +137,25 @@ class Nemesis:
         """
         await self._midway()
         await self._pause(name, lasts_s + self._random.choice([0.0, 6.0]))
+
+    async def _suspend(self, name: str, lasts_s: float) -> None:
+        await self._world.machines[name].suspend(lasts_s)
+
+    async def _suspend_midway(self, name: str, lasts_s: float) -> None:
+        await self._midway()
+        await self._suspend(name, lasts_s)
+
+    async def _clock_ahead(self, name: str, lasts_s: float) -> None:
+        await self._step_clock(name, self._random.choice(STEPS_S), lasts_s)
+
+    async def _clock_behind(self, name: str, lasts_s: float) -> None:
+        await self._step_clock(name, -self._random.choice(STEPS_S), lasts_s)
+
+    async def _step_clock(self, name: str, offset_s: float, lasts_s: float) -> None:
+        clock = self._world.machines[name].clock
+        clock.jump(offset_s)
+        await asyncio.sleep(lasts_s)
+        clock.jump(-offset_s)
 
     async def _kill_midway(self, name: str, lasts_s: float) -> None:
         await self._midway()

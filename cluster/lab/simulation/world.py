@@ -89,6 +89,7 @@ class World:
             "metrics": self.demand,
             "autoscaling_s": 3.0,
         }
+        self.server_settings: dict[str, Any] = {}
         self._running: list[Any] = []
         self.started_servers: dict[str, ApiServer] = {}
         """The most recently started API server of each host."""
@@ -164,7 +165,7 @@ class World:
             "token_file": files["tokens"], "default_toleration_s": TOLERATION_S,
             "kubelet_tls": {part: files[part] for part in ("ca", "cert", "key")},
         }  # fmt: skip
-        await server.start(seams, config)
+        await server.start(seams, config | self.server_settings)
         self._running.append(server)
         self.started_servers[name] = server
 

@@ -39,6 +39,13 @@ def test_invariants_hold_when_store_members_also_fail(seed):
     assert report.revisions > 400
 
 
+@pytest.mark.more
+@pytest.mark.parametrize("seed", [1, 2, 5])
+def test_invariants_hold_under_suspends_and_clock_steps(seed):
+    report = run_seed(seed, schedule=Scenario("clocks"))
+    assert report.violations == [], f"replay: {report.replay}"
+
+
 def test_a_seed_passes_and_replays_identically_in_every_process():
     """Invariant: Rollout limits, pod identities, Job counts and disruption budgets hold at every
     revision, under any failure.

@@ -13,10 +13,11 @@ from dataclasses import dataclass
 from typing import Any
 from unittest import mock
 
+from actors.seams.randomness import seeded_randomness
 from cluster.client import Client
 from cluster.client.reflector import Reflector
 from cluster.lab.simulation import demand, manifests
-from cluster.lab.simulation.nemesis import Nemesis
+from cluster.lab.simulation.nemesis import Nemesis, plan_clock_faults
 from cluster.lab.simulation.schedules import FAULTY_S
 from cluster.lab.simulation.world import World
 from cluster.lab.verify.history import History
@@ -85,6 +86,12 @@ async def _deleted_owner(world: World, client: Client, history: History) -> None
         await client.delete("replicasets.apps", _NAME, _NAMESPACE)
         await asyncio.sleep(2.0)
         await _create(client, "pods", _POD, 1.0)
+
+
+async def _clocks(world: World, client: Client, history: History) -> None:
+    """Suspend random hosts, and step their clocks in both directions."""
+    randomness = seeded_randomness(f"{world.seed}/clocks")
+    await Nemesis(world, randomness).execute(plan_clock_faults(randomness, world, FAULTY_S))
 
 
 async def _stale_job(world: World, client: Client, history: History) -> None:
@@ -178,6 +185,7 @@ async def _autoscaler_failover(world: World, client: Client, history: History) -
 SCENARIOS = {
     "deleted-owner": _deleted_owner,
     "stale-job": _stale_job,
+    "clocks": _clocks,
     "silent-node": _silent_node,
     "deleted-node": _deleted_node,
     "spent-budget": _spent_budget,

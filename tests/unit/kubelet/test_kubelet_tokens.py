@@ -72,6 +72,17 @@ def test_a_token_is_bound_to_its_pod_and_renewed_before_expiry() -> None:
     assert held.due_s("u-1") is None
 
 
+def test_a_node_whose_clock_is_behind_renews_a_token_in_time() -> None:
+    seams: Any = Seams()
+    client: Any = Client(Clock())
+    seams.clock.now_s -= 180
+    held = Tokens(client, seams)
+    asyncio.run(held.get(POD, "600 vault"))
+    assert held.due_s("u-1") <= seams.clock.now_s + 480
+    held.expire("u-1")
+    assert asyncio.run(held.get(POD, "600 vault"))["status"]["token"] == "t2"
+
+
 def test_a_projected_volume_holds_the_token() -> None:
     volume = {"name": "v", "projected": {"sources": [SOURCE], "defaultMode": 0o600}}
     (wanted,) = payload.references(volume)

@@ -169,6 +169,14 @@ def test_back_off_resets_after_ten_healthy_minutes() -> None:
     assert fresh == Backoff(10, NOW_S + 601)
 
 
+def test_a_clock_that_was_set_back_does_not_lengthen_the_back_off() -> None:
+    now_s = NOW_S - 7200
+    observed = replace(healthy(ended()), backoffs={"main": Backoff(20, NOW_S - 1)})
+    assert started_names(decide(pod(), observed, now_s)) == ["main"]
+    observed = replace(observed, backoffs={"main": Backoff(20, now_s - 1)})
+    assert decide(pod(), observed, now_s).wake_at_s == now_s + 19
+
+
 def test_a_crash_loop_shows_the_last_termination_state() -> None:
     observed = replace(healthy(ended(code=3, attempt=2)), backoffs={"main": Backoff(20, NOW_S - 1)})
     (container,) = status(pod(), observed)["containerStatuses"]

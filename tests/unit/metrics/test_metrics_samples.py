@@ -125,6 +125,23 @@ def test_stale_samples_and_those_of_deleted_nodes_are_dropped() -> None:
     assert samples.node("a", 1011.0) is None
 
 
+def test_measurements_resume_after_the_clock_was_set_back() -> None:
+    samples = Samples()
+    for at_s, cpu_s in ((9000.0, 5.0), (1000.0, 10.0), (1010.0, 15.0)):
+        samples.put("a", at(at_s, cpu_s))
+    assert samples.node("a", 1011.0).cores == 0.5
+
+
+def test_samples_of_a_node_whose_clock_is_behind_are_not_stale() -> None:
+    samples = Samples()
+    for scrape in (at(1000.0, 10.0, c=1.0), at(1010.0, 15.0, c=2.0)):
+        scrape.clock_offset_s = -180.0
+        samples.put("a", scrape)
+    assert samples.node("a", 1191.0).cores == 0.5
+    assert samples.pod(("n", "p"), 1191.0)["c"].cores == 0.1
+    assert samples.node("a", 1311.0) is None
+
+
 def test_metrics_objects_use_the_upstream_format() -> None:
     one = used(Point(110.0, 5.25, 3 << 20, 1.0), Point(100.0, 0.0, 0, 1.0))
     assert one is not None
