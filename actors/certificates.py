@@ -1,4 +1,4 @@
-"""Finds the certificates among an actor's files, and reads their expiry."""
+"""Finds the certificates among an actor's files, and reads their validity periods."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from actors.component import ActorSpec
 
 EXPIRING = "CertificateExpiring"
 RENEWAL_S = 60 * 86400.0
-"""The supervisor reports EXPIRING this long before a certificate of an actor expires."""
+"""The supervisor reports EXPIRING this long before a certificate of an actor expires, and while
+a certificate is not valid yet."""
 
 
 def of_actor(spec: ActorSpec) -> dict[str, bytes]:
@@ -25,3 +26,11 @@ def first_expiry_s(certificates: Iterable[bytes]) -> float | None:
     parsed = map(x509.load_pem_x509_certificate, certificates)
     times = [each.not_valid_after_utc.timestamp() for each in parsed if each.issuer != each.subject]
     return min(times, default=None)
+
+
+def valid_from_s(certificates: Iterable[bytes]) -> float:
+    """Return the Unix time from which all of the certificates are valid."""
+    from cryptography import x509
+
+    parsed = map(x509.load_pem_x509_certificate, certificates)
+    return max((each.not_valid_before_utc.timestamp() for each in parsed), default=0.0)

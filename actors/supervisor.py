@@ -82,6 +82,7 @@ class _Charge:
     care: asyncio.Task[None] | None = None
     """The task that starts and restarts the actor."""
     certificates_expire_s: float | None = None
+    certificates_valid_from_s: float = 0.0
     is_restarting: bool = False
 
 
@@ -310,6 +311,7 @@ class Supervisor:
             return str(error)
         if in_use := charge.facts.get("certificates"):
             charge.certificates_expire_s = certificates.first_expiry_s(in_use)
+            charge.certificates_valid_from_s = certificates.valid_from_s(in_use)
         charge.state.started(self._clock.now())
         self._publisher.changed()
         probe = partial(self._probe, charge, charge.handle)
@@ -342,7 +344,9 @@ class Supervisor:
             before = charge.health
             try:
                 async with asyncio.timeout(self._policy.probe_timeout_s):
-                    charge.health = await handle.health()
+                    sent_s = self._clock.wall()
+                    health = await handle.health()
+                charge.health = with_clock_offset(health, sent_s, self._clock.wall())
                 answered = True
             except (ActorError, TimeoutError) as error:
                 facts = (
@@ -362,8 +366,7 @@ class Supervisor:
                 return
             if not (ready := charge.health.ready):
                 self._report(charge.spec, charge.health.reason)
-            expire_s = charge.certificates_expire_s
-            if expire_s and expire_s - self._clock.wall() < certificates.RENEWAL_S:
+            if _needs_certificates(charge, self._clock.wall()):
                 self._report(charge.spec, certificates.EXPIRING)
             period_s = self._policy.probe_period_s if ready else _UNREADY_PERIOD_S
             await next_tick(self._clock, period_s)
@@ -404,6 +407,26 @@ def with_settings(spec: ActorSpec, settings: Mapping[str, Any]) -> ActorSpec:
     return replace(spec, components=(changed, *others))
 
 
+def _needs_certificates(charge: _Charge, now_s: float) -> bool:
+    if not charge.certificates_expire_s:
+        return False
+    renewal_s = charge.certificates_expire_s - certificates.RENEWAL_S
+    return not charge.certificates_valid_from_s <= now_s <= renewal_s
+
+
+def with_clock_offset(health: Health, sent_s: float, received_s: float) -> Health:
+    """Replace the fact `wall_s` with `clock_offset_s`: how far the actor's clock is ahead.
+
+    A time between the probe and its response is no offset, however slow the probe was.
+    """
+    facts = dict(health.facts)
+    wall_s = facts.pop("wall_s", None)
+    if wall_s is None:
+        return health
+    nearest_s = sorted((sent_s, wall_s, received_s))[1]
+    return replace(health, facts=facts | {"clock_offset_s": round(wall_s - nearest_s)})
+
+
 def _unresponsive_facts(last: Health) -> dict[str, Any]:
     """Keep the faults of a paused process, which can neither report nor undo them."""
     faults = last.facts.get("faults", ())
@@ -423,6 +446,7 @@ def _describe(charge: _Charge) -> dict[str, Any]:
         "ready": charge.health.ready and not charge.is_restarting,
         "reason": charge.health.reason,
         "certificates_expire_s": charge.certificates_expire_s,
+        "certificates_valid_from_s": charge.certificates_valid_from_s,
         "detail": charge.health.detail,
         "facts": dict(charge.health.facts),
         "restarts": state.restarts,

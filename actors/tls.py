@@ -14,6 +14,34 @@ _HOST_CA_FILES = (
     "/etc/ssl/ca-bundle.pem",  # SUSE
 )
 _HOST_CA_DIRECTORY = "/etc/ssl/certs"
+_DATE_ERRORS = (9, 10)
+"""OpenSSL's verification codes for a certificate that is not valid yet, or has expired."""
+_READS_AFTER_ALERT = 4
+
+
+class _AlertingConnection(ssl.SSLObject):
+    """Lets a client know that the dates of its certificate were rejected.
+
+    After a failed handshake, asyncio and uvloop drop OpenSSL's alert, and the client sees only a
+    reset. They do send pending bytes while a handshake waits for input, so the failure is held back
+    for a few reads. The handshake never completes.
+    """
+
+    _rejection: ssl.SSLCertVerificationError | None = None
+    _reads_left = _READS_AFTER_ALERT
+
+    def do_handshake(self) -> None:
+        if self._rejection is None:
+            try:
+                return super().do_handshake()
+            except ssl.SSLCertVerificationError as error:
+                if error.verify_code not in _DATE_ERRORS:
+                    raise
+                self._rejection = error
+        if not self._reads_left:
+            raise self._rejection
+        self._reads_left -= 1
+        raise ssl.SSLWantReadError
 
 
 def server_context(files: Mapping[str, str], *, require_client: bool = True) -> ssl.SSLContext:
@@ -21,6 +49,7 @@ def server_context(files: Mapping[str, str], *, require_client: bool = True) -> 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _load(context, files)
     context.verify_mode = ssl.CERT_REQUIRED if require_client else ssl.CERT_OPTIONAL
+    context.sslobject_class = _AlertingConnection
     context.num_tickets = 0  # Go and Python clients do not resume sessions by default.
     return context
 

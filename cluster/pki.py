@@ -17,7 +17,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 VALID = datetime.timedelta(days=365)
 CA_VALID = datetime.timedelta(days=3650)
-CLOCK_SKEW = datetime.timedelta(hours=1)
+CLOCK_SKEW = datetime.timedelta(days=2)
+"""Certificates are backdated by more than the error of a clock that is in the wrong time zone."""
+CA_CLOCK_SKEW = CA_VALID
+"""A CA is never reissued, so it must survive any correction of the clock that has dated it."""
 SIGNED_SKEW = datetime.timedelta(minutes=5)
 KEY_USAGES = frozenset(
     {"digital signature", "content commitment", "key encipherment", "data encipherment",
@@ -58,7 +61,7 @@ class Authority:
             encipher_only=False, decipher_only=False,
         )  # fmt: skip
         certificate = (
-            _builder(subject, subject, key.public_key(), CA_VALID)
+            _builder(subject, subject, key.public_key(), CA_VALID, CA_CLOCK_SKEW)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(usage, critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
@@ -71,7 +74,7 @@ class Authority:
         key = ec.generate_private_key(ec.SECP256R1())
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         builder = _builder(
-            _subject(user, groups), self._certificate.subject, key.public_key(), VALID
+            _subject(user, groups), self._certificate.subject, key.public_key(), VALID, CLOCK_SKEW
         ).add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         if names:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
@@ -138,7 +141,11 @@ def _key_usage(usages: Sequence[str]) -> x509.KeyUsage:
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, valid: datetime.timedelta
+    subject: x509.Name,
+    issuer: x509.Name,
+    key: ec.EllipticCurvePublicKey,
+    valid: datetime.timedelta,
+    backdated: datetime.timedelta,
 ) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)
     return (
@@ -147,7 +154,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - CLOCK_SKEW)
+        .not_valid_before(now - backdated)
         .not_valid_after(now + valid)
     )
 

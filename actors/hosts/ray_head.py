@@ -17,7 +17,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -29,6 +29,8 @@ MARKER = "RAYKUBE_CLUSTER_FOLDER"
 TOKEN_FILE = "ray-token"
 _RECORD, _DIRECTORY = "ray.json", "run"
 _GCS = "/core/src/ray/gcs/gcs_server"
+_RAYLET = "/core/src/ray/raylet/raylet"
+GCS, RAYLET = "GCS", "raylet"
 
 # By default, Ray runs workers at nice 15, and kills them first when memory is short.
 _PROTECTED_WORKERS = {
@@ -213,11 +215,28 @@ def running_environment(folder: str) -> dict[str, str]:
     return dict(os.fsdecode(entry).partition("=")[::2] for entry in entries)
 
 
+def lost_daemon(folder: str) -> str:
+    """Return GCS or RAYLET if that daemon of a head has exited while the other still runs."""
+    if load(folder) is None:
+        return ""
+    if _find_process(folder, lambda command: "start" in command and "--head" in command):
+        return ""  # `ray start` has not launched both daemons yet.
+    has_server = _find_server(folder) is not None
+    has_raylet = _find_process(folder, lambda command: command[0].endswith(_RAYLET)) is not None
+    if has_server == has_raylet:
+        return ""
+    return RAYLET if has_server else GCS
+
+
 def _find_server(folder: str) -> str | None:
+    return _find_process(folder, lambda command: command[0].endswith(_GCS))
+
+
+def _find_process(folder: str, matches: Callable[[Sequence[str]], bool]) -> str | None:
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             if (
-                _program(pid).endswith(_GCS)
+                matches(process_files.command(pid))
                 and f"{MARKER}={folder}".encode() in _environment(pid)
                 # A cluster in a container on this host may have the same path.
                 and os.path.samefile(f"/proc/{pid}/root/{folder}", folder)

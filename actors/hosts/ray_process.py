@@ -9,6 +9,7 @@ import select
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -91,10 +92,11 @@ def export_memory_settings() -> None:
         os.environ.update({f"RAY_{name}": str(config[name]) for name in names})
 
 
-def session_facts() -> dict[str, str]:
-    """Report the raylet's socket if it was deleted, because no actor can start without it."""
-    path = _option("raylet-name")
-    return {"lost_ray_socket": path} if path and not os.path.exists(path) else {}
+def session_facts() -> dict[str, str | float]:
+    """Report the host's time, and the missing files without which no actor can start."""
+    needed = {"lost_ray_socket": _option("raylet-name"), "lost_python": sys.executable}
+    lost = {fact: path for fact, path in needed.items() if path and not os.path.exists(path)}
+    return {"wall_s": time.time(), **lost}
 
 
 def _option(name: str) -> str:

@@ -44,6 +44,7 @@ def renew(name: str, within_s: float, progress: Progress) -> bool:
     """Renew the certificates that expire within this time, and return whether there were any."""
     with intents.exclusive(clusters.load(name).folder, progress):
         cluster = clusters.load(name)
+        certificate_files.check_clock(cluster)
         upgrade.ensure_supervisor(cluster, Deadline(WAIT_S), progress)
         limit_s = time.time() + within_s
         if pending := intents.find(cluster.folder, Operation.RENEW):
@@ -51,10 +52,10 @@ def renew(name: str, within_s: float, progress: Progress) -> bool:
         local = [
             each.name
             for each in certificate_files.issued(cluster)
-            if each.ends.timestamp() <= limit_s
+            if each.ends.timestamp() <= limit_s or each.begins.timestamp() > time.time()
         ]
         picture = startup.components(cluster.folder)
-        if not (pending or local or status.with_certificates_until(picture, limit_s)):
+        if not (pending or local or _due_components(picture, limit_s)):
             return False
         if not picture:
             hint = "if the cluster is stopped, `raykube start` issues new certificates"
@@ -71,6 +72,13 @@ def renew(name: str, within_s: float, progress: Progress) -> bool:
     return True
 
 
+def _due_components(picture: Mapping[str, Any], limit_s: float) -> list[str]:
+    """Return the components with a certificate that expires by `limit_s`, or is not valid yet."""
+    expiring = status.with_certificates_until(picture, limit_s)
+    premature = status.with_certificates_after(picture, time.time())
+    return list(dict.fromkeys(expiring + premature))
+
+
 def _renew(
     cluster: ClusterSpec,
     local: Sequence[str],
@@ -78,7 +86,7 @@ def _renew(
     limit_s: float,
     progress: Progress,
 ) -> None:
-    due = status.with_certificates_until(picture, limit_s)
+    due = _due_components(picture, limit_s)
     reissue = cache(partial(_reissue, cluster))  # Actors that share a file get the same content.
     with progress.step(f"Renewing the certificates of {len(due)} components"):
         specs = [
@@ -90,13 +98,14 @@ def _renew(
         for name in sorted({*local, "store-client"} - in_specs - {certificate_files.ADMIN}):
             _renew_file(cluster, name, reissue)
         for spec in specs:  # This includes the actors whose hosts are down.
-            expire_s = certificates.first_expiry_s(certificates.of_actor(spec).values())
-            if expire_s and expire_s <= limit_s:
+            pems = certificates.of_actor(spec).values()
+            expire_s = certificates.first_expiry_s(pems)
+            if expire_s and (expire_s <= limit_s or certificates.valid_from_s(pems) > time.time()):
                 actor = added.to_dict(with_new_certificates(spec, reissue))
                 control.call(cluster.folder, {"verb": "update", "actor": actor})
     due += [name for name, entry in picture.items() if entry["kind"] in _READERS_OF_CLIENT_FILES]
     # A certificate that expires during a rolling restart would block it too.
-    has_expired = bool(status.with_certificates_until(picture, time.time() + WAIT_S))
+    has_expired = bool(_due_components(picture, time.time() + WAIT_S))
     deadline = Deadline(WAIT_S + RESTART_S * len(due))
     rolling_restart.restart_all(cluster, due, deadline, progress, together=has_expired)
     reexec.connect_to_host(cluster)

@@ -97,8 +97,10 @@ def _end(
 
     This is idempotent. Raises LifecycleError if a host cannot be reached, unless `force` is set.
     """
+    # Without Ray's daemons, the supervisor never finishes its stop.
+    timeout_s = FORCED_STOP_S if force or ray_head.lost_daemon(cluster.folder) else STOP_S
     with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
-        control.call(cluster.folder, {"verb": "stop"}, timeout_s=FORCED_STOP_S if force else STOP_S)
+        control.call(cluster.folder, {"verb": "stop"}, timeout_s=timeout_s)
     known = _hosts(cluster, progress)
     if (head := ray_head.find(cluster.folder)) is not None:
         ray_head.end(head)

@@ -19,6 +19,7 @@ from cluster.lifecycle import component_settings, intents, shutdown, startup, up
 from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import (
     added_actors,
+    certificate_files,
     clusters,
     kubeconfig_exports,
     lost_data,
@@ -146,6 +147,7 @@ def _start(
     if recovery and not intents.is_active(directory, Operation.RECOVER):
         raise recovery.refusal(cluster.name)
     component_settings.check(cluster)
+    certificate_files.check_clock(cluster)
     clusters.reserve(cluster)
     earlier = pending.details if (pending := intents.find(directory, Operation.START)) else {}
     setup = setup.over(Setup.from_dict(earlier.get("setup", {})))

@@ -9,7 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from actors import control, discovery
+from actors.component import CANNOT_WRITE
 from actors.errors import ActorError, HostUnavailable
+from actors.hosts import ray_head
+from actors.seams.clock import TOLERATED_SKEW_S
 from actors.supervision import Phase
 from cluster.compose import ClusterSpec, control_plane_hosts, copies
 from cluster.lifecycle import installation, intents, repairs
@@ -82,12 +85,8 @@ def problems(
         hint = "it is restarting, or its host is lost and a standby will take over: try again"
         yield "the supervisor does not respond, so the state is unknown", hint
         return
-    facts_by_host = ((entry.get("host", ""), entry.get("facts", {})) for entry in picture.values())
-    lost = {host: path for host, facts in facts_by_host if (path := facts.get("lost_ray_socket"))}
-    for host, path in lost.items():
-        text = f"Ray's socket {path} was deleted on {host.partition('=')[2] or 'this host'}"
-        hint = "`raykube stop`, then `raykube start`; on your own Ray cluster, restart Ray there"
-        yield f"{text}, so components cannot restart there", hint
+    yield from _lost_files(picture)
+    yield from clock_skew(picture, TOLERATED_SKEW_S)
     for name, entry in picture.items():
         if path := entry.get("facts", {}).get("lost_directory"):
             hint = f"run `raykube store snapshot FILE` now, and then `raykube kill {name}`"
@@ -95,6 +94,10 @@ def problems(
     if expired := with_certificates_until(picture, time.time()):
         hint = "the supervisor renews them; if this lasts, run `raykube certificates renew`"
         yield f"the certificates of {len(expired)} components have expired", hint
+    if premature := with_certificates_after(picture, time.time()):
+        text = f"the certificates of {len(premature)} components are not valid yet"
+        hint = "if the clock is right and this lasts, run `raykube certificates renew`"
+        yield f"the clock was set back, so {text}", hint
     for kind, name, option in (("store", "store", ""), ("aux-store", "auxiliary store", " --aux")):
         members = [entry for entry in picture.values() if entry["kind"] == kind]
         ready = sum(entry["ready"] for entry in members)
@@ -104,6 +107,53 @@ def problems(
             if repairs.needs_recovery(members):
                 hint += ". If the quorum is lost for good, run `raykube store recover`"
             yield text, hint
+    yield from _blocked_writers(picture)
+
+
+def _fact_by_host(picture: Mapping[str, Any], fact: str) -> dict[str, Any]:
+    return {
+        entry.get("host", "").partition("=")[2] or "this host": entry["facts"][fact]
+        for entry in picture.values()
+        if fact in entry.get("facts", {})
+    }
+
+
+def _lost_files(picture: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    effect = "so components cannot restart there"
+    hint = "`raykube stop`, then `raykube start`; on your own Ray cluster, restart Ray there"
+    for host, path in _fact_by_host(picture, "lost_ray_socket").items():
+        yield f"Ray's socket {path} was deleted on {host}, {effect}", hint
+    for host, path in _fact_by_host(picture, "lost_python").items():
+        yield f"the Python environment of {path} was moved or deleted on {host}, {effect}", hint
+
+
+def clock_skew(picture: Mapping[str, Any], limit_s: float) -> Iterator[tuple[str, str]]:
+    """Yield a problem if the clocks of two hosts differ by more than `limit_s`."""
+    offsets_s = _fact_by_host(picture, "clock_offset_s")
+    hosts = sorted(offsets_s, key=offsets_s.__getitem__)
+    if not hosts:
+        return
+    skew_s = offsets_s[hosts[-1]] - offsets_s[hosts[0]]
+    if skew_s > limit_s:
+        text = f"the clock of {hosts[-1]} is {skew_s} s ahead of the clock of {hosts[0]}"
+        yield text, "synchronize the clocks, for example with `timedatectl set-ntp true`"
+
+
+def _blocked_writers(picture: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the components that cannot write, unless another replica does their work."""
+    leaders = [entry for entry in picture.values() if entry.get("facts", {}).get("leader")]
+    working_kinds = {entry["kind"] for entry in leaders if entry["ready"]}
+    for name, entry in picture.items():
+        if entry.get("reason") == CANNOT_WRITE and entry["kind"] not in working_kinds:
+            hint = f"see `raykube logs {name}` and `raykube logs api-server-0`"
+            yield f"{name} cannot write: {entry['detail']}", hint
+
+
+def ray_problems(cluster: ClusterSpec) -> Iterator[tuple[str, str]]:
+    """Yield a problem if the private Ray head of a cluster has lost a daemon."""
+    if daemon := ray_head.lost_daemon(cluster.folder):
+        hint = f"`raykube stop --name {cluster.name}`, then `raykube start --name {cluster.name}`"
+        yield f"Ray's {daemon} has exited, so components cannot restart", hint
 
 
 def fatal_hosts(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
@@ -168,11 +218,23 @@ def with_certificates_until(picture: Mapping[str, Any], time_s: float) -> list[s
     return [name for name, expire_s in times.items() if expire_s and expire_s <= time_s]
 
 
+def with_certificates_after(picture: Mapping[str, Any], time_s: float) -> list[str]:
+    """Return the components that run with a certificate that is valid only after this Unix time."""
+    return [
+        name
+        for name, entry in picture.items()
+        if entry.get("phase") != Phase.AWAY and entry.get("certificates_valid_from_s", 0) > time_s
+    ]
+
+
 def stopped_error(cluster: ClusterSpec) -> ClusterStopped:
     hint = f"`raykube start --name {cluster.name}` restarts it with its data"
     if incomplete := intents.incomplete_data(cluster.folder):
         hint = incomplete.hint(cluster.name)
-    return ClusterStopped(f"cluster {cluster.name} is stopped", hint=hint)
+    text = f"cluster {cluster.name} is stopped"
+    if daemon := ray_head.lost_daemon(cluster.folder):
+        text += f", because Ray's {daemon} has exited"
+    return ClusterStopped(text, hint=hint)
 
 
 def kubeconfig_if_running(name: str) -> str:

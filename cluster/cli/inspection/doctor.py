@@ -128,6 +128,8 @@ def _cluster(name: str) -> list[Finding]:
         reminders = status.reminders(cluster, is_running=observed is state.State.RUNNING)
         findings = [Finding("warning", subject, text, remedy) for text, remedy in reminders]
         findings += [Finding("error", subject, text) for text in lost_data.on_this_host(cluster)]
+        findings += [Finding("error", subject, *each) for each in status.ray_problems(cluster)]
+        certificate_files.check_clock(cluster)
         if observed is state.State.STOPPED:
             _check_stopped(cluster)
             return findings or [

@@ -48,9 +48,10 @@ def run(name: str, output: str) -> None:
         click.echo(remark, err=True)
     for finding in host_check.warnings(cluster):
         click.echo(f"warning: {finding}", err=True)
-    failures = list(
-        status.problems(picture, is_stale=is_stale, disk_full=files.is_disk_full(folder))
-    )
+    failures = [
+        *status.ray_problems(cluster),
+        *status.problems(picture, is_stale=is_stale, disk_full=files.is_disk_full(folder)),
+    ]
     if failures:
         text, hint = "; ".join(each[0] for each in failures), failures[0][1]
         raise CommandError(f"cluster {name}: {text}", hint=hint, code=NOT_READY)

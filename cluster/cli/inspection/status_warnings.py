@@ -13,6 +13,9 @@ from cluster.lifecycle import status
 from cluster.lifecycle.directory import state
 from cluster.lifecycle.errors import LifecycleError
 
+NOTABLE_SKEW_S = 30.0
+"""The cluster works with this difference between clocks, but `minReadySeconds` and ages are off."""
+
 
 def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
     """Yield the warnings, each with recovery instructions."""
@@ -24,6 +27,8 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
             "`raykube start` once Ray runs on all hosts again"
         )
     yield from away(picture)
+    for text, hint in status.clock_skew(picture, NOTABLE_SKEW_S):
+        yield f"warning: {text}: {hint}"
     yield from status.fatal_hosts(cluster, picture)
     facts = picture.get("supervisor", {}).get("facts", {}).get("placement", {})
     yield from placement(facts)

@@ -9,8 +9,10 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from actors import state_files
 from cluster.compose import ClusterSpec
 from cluster.lifecycle.directory import kubeconfig
+from cluster.lifecycle.errors import LifecycleError
 
 ADMIN = "kubeconfig"
 
@@ -27,6 +29,7 @@ class Certificate:
     user: str
     groups: tuple[str, ...]
     names: tuple[str, ...]
+    begins: datetime.datetime
     ends: datetime.datetime
 
 
@@ -58,11 +61,37 @@ def parse(name: str, pem: bytes) -> Certificate:
         str(users[0].value),
         tuple(str(group.value) for group in groups),
         names,
+        cert.not_valid_before_utc,
         cert.not_valid_after_utc,
     )
 
 
 def store_has_expired(cluster: ClusterSpec) -> bool:
-    """Return whether a certificate for the store on this host has expired."""
+    """Return whether a certificate for the store on this host is outside its validity."""
     now = datetime.datetime.now(datetime.UTC)
-    return any(each.ends <= now for each in issued(cluster) if each.name.startswith("store-"))
+    return any(
+        not each.begins <= now < each.ends
+        for each in issued(cluster)
+        if each.name.startswith("store-")
+    )
+
+
+def check_clock(cluster: ClusterSpec) -> None:
+    """Raise LifecycleError if the CA is not valid now, because no new certificate would work."""
+    ca = state_files.read_disposable(cluster.path("pki", "ca.crt"), x509.load_pem_x509_certificate)
+    if ca is None:  # `key_files.read` looks for a copy, or reports the loss.
+        return
+    begins, ends = ca.not_valid_before_utc, ca.not_valid_after_utc
+    now = datetime.datetime.now(datetime.UTC)
+    if begins <= now <= ends:
+        return
+    remedy = (
+        "restore a backup with `raykube up --name OTHER --restore FILE`, which creates a new CA"
+    )
+    if now < begins:
+        remedy = f"wait until the CA is valid, or {remedy}"
+    raise LifecycleError(
+        f"this host's clock shows {now:%F %R} UTC, but the cluster's CA is valid only "
+        f"from {begins:%F %R} to {ends:%F %R}",
+        hint=f"correct the clock. If it is right, {remedy}",
+    )

@@ -27,6 +27,8 @@ class State(StrEnum):
 def of(cluster: ClusterSpec) -> State:
     if control.is_served(cluster.folder) or runs_elsewhere(cluster.folder):
         return State.RUNNING
+    if ray_head.lost_daemon(cluster.folder):  # Ray cannot start a supervisor any more.
+        return State.STOPPED
     if lost_its_supervisor(cluster):
         return State.STARTING
     has_head = ray_head.load(cluster.folder) is not None
