@@ -13,6 +13,9 @@ from cluster.lifecycle import network_findings, status
 from cluster.lifecycle.directory import state
 from cluster.lifecycle.errors import LifecycleError
 
+NOTABLE_SKEW_S = 30.0
+"""The cluster works with this difference between clocks, but `minReadySeconds` and ages are off."""
+
 
 def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
     """Yield the warnings, each with recovery instructions."""
@@ -26,6 +29,8 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
     yield from away(picture)
     for finding in network_findings.collect(cluster, picture):
         yield f"{finding.level}: {finding}"
+    for text, hint in status.clock_skew(picture, NOTABLE_SKEW_S):
+        yield f"warning: {text}: {hint}"
     yield from status.fatal_hosts(cluster, picture)
     facts = picture.get("supervisor", {}).get("facts", {}).get("placement", {})
     yield from placement(facts)
