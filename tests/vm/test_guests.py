@@ -44,3 +44,14 @@ def test_without_namespaces_an_image_serves_and_up_warns_about_a_logout(guest: G
     output = guest.run("user", f"export RAYKUBE_HOME=/var/tmp/rk; {UP}; {STEPS} deploy fetch_page")
     for text in ("no isolation", "enable-linger", "from hello"):
         assert text in output
+
+
+@pytest.mark.parametrize("architecture", [X86])
+def test_two_guests_have_their_own_clocks_and_reconnect_after_a_reset(architecture: str) -> None:
+    day_s = 86400
+    options = Options(architecture, "1G"), Options(architecture, "1G", clock_offset_s=2 * day_s)
+    with booted(*options) as (first, second):
+        second.run("root", "touch /kept /run/lost; sync")
+        second.reset()
+        second.run("root", f"test -e /kept; test ! -e /run/lost; busybox ping -c1 {first.address}")
+        assert int(second.run("root", "date +%s")) > int(first.run("root", "date +%s")) + day_s

@@ -40,9 +40,14 @@ def cpu_milli(mount: str = MOUNT, own: str = _OWN) -> int | None:
 
 
 def _ancestry(controller: str, mount: str, own: str) -> Iterator[str]:
-    """Yield the directories of this process's cgroup and its ancestors, in both versions."""
+    """Yield the directories of the cgroups that contain this node's pods, in both versions."""
     paths = dict(detection.own_paths(_text("/", own)))
-    yield from detection.ancestry(mount, "/", paths.get("", "/"))
+    unified = list(detection.ancestry(mount, "/", paths.get("", "/")))
+    for parent in detection.by_preference(unified):
+        if os.access(parent, os.W_OK):  # Pods move there, and leave the limits below it.
+            unified = unified[unified.index(parent) :]
+            break
+    yield from unified
     yield from detection.ancestry(os.path.join(mount, controller), "/", paths.get(controller, "/"))
 
 

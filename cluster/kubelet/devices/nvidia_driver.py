@@ -62,7 +62,7 @@ def discover(root: Path = Path("/")) -> Driver:
     gpus = [gpu for gpu in _all_gpus(root) if os.access(gpu.path, os.R_OK | os.W_OK)]
     return Driver(
         gpus=gpus,
-        assigned=_assigned(gpus, os.environ.get("NVIDIA_VISIBLE_DEVICES", "")),
+        assigned=_assigned(gpus, root, os.environ.get("NVIDIA_VISIBLE_DEVICES", "")),
         has_cuda_selection=bool(os.environ.get("CUDA_VISIBLE_DEVICES")),
         control_devices=_existing(root / "dev", _CONTROL_DEVICES),
         libraries=_libraries(root),
@@ -70,11 +70,13 @@ def discover(root: Path = Path("/")) -> Driver:
     )
 
 
-def _assigned(gpus: Sequence[Gpu], selection: str) -> list[Gpu] | None:
+def _assigned(gpus: Sequence[Gpu], root: Path, selection: str) -> list[Gpu] | None:
     """Apply the assignment of an outer cluster, which a privileged container can ignore."""
     if selection == "none":
         return []
     names = {name.strip() for name in selection.split(",")}
+    if selection.startswith("/"):  # The device plugin lists the GPUs as mounts in this directory.
+        names = {path.name for path in (root / selection.lstrip("/")).glob("*")} or names
     is_list = all(name.isdecimal() or name.startswith("GPU-") for name in names)
     # With only its own devices, a container cannot see the indexes that they have on the host.
     if not is_list or len(gpus) <= len(names):

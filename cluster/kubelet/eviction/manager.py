@@ -41,6 +41,9 @@ class Endable(Protocol):
     @property
     def is_over(self) -> bool: ...
 
+    @property
+    def is_inherited(self) -> bool: ...
+
     def end(self, reason: str, message: str, grace_s: float) -> None: ...
 
 

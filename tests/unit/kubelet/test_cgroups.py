@@ -81,7 +81,9 @@ def test_a_node_in_a_container_has_the_limits_of_that_container(tmp_path: Path, 
     assert allowance.cpu_milli(mount) == 1500
 
 
-def test_a_node_without_a_cgroup_namespace_has_the_lowest_limits_above_it(tmp_path: Path) -> None:
+def test_a_node_without_a_cgroup_namespace_has_the_lowest_limits_above_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "pod/container/processes").mkdir(parents=True)
     files = {
         "own": "0::/pod/container/processes",
@@ -94,6 +96,8 @@ def test_a_node_without_a_cgroup_namespace_has_the_lowest_limits_above_it(tmp_pa
     for name, text in files.items():
         (tmp_path / name).write_text(f"{text}\n")
     paths = str(tmp_path), str(tmp_path / "own")
+    assert allowance.memory(*paths) is None  # Without delegation, pods go to the top.
+    monkeypatch.setattr(detection, "is_delegated", lambda path: path.endswith("container"))
     assert allowance.memory(*paths) == allowance.Memory(64 * MIB, 10 * MIB)
     assert allowance.cpu_milli(*paths) == 500
 

@@ -63,6 +63,12 @@ def test_a_privileged_ray_pod_passes_on_only_its_assigned_gpu(
     assert devices(grant(SPEC, [assigned], GpuHost(discover(root)))[0])[0] == "1"
 
 
+def test_an_assignment_can_be_a_directory_of_mounts(root: Path, monkeypatch) -> None:
+    (root / "run/devices/GPU-b123").mkdir(parents=True)
+    monkeypatch.setenv("NVIDIA_VISIBLE_DEVICES", "/run/devices")
+    assert devices(grant(SPEC, ["0"], GpuHost(discover(root)))[0])[0] == "0"
+
+
 def test_a_job_with_some_of_the_hosts_gpus_gets_the_right_cdi_device(root: Path) -> None:
     (root / "dev/nvidia2").unlink()
     spec, _ = grant(SPEC, ["1"], GpuHost(discover(root), CDI))
