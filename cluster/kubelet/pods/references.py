@@ -5,6 +5,7 @@ Each object has its own watch, because a node may read only the objects that its
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 
 from cluster.client import Client, Informer
@@ -48,5 +49,7 @@ class References:
 
     async def keep_only(self, namespaces: set[str]) -> None:
         """Stop watching objects outside the given namespaces."""
-        for key in [key for key in self._informers if key[1] not in namespaces]:
-            await self._informers.pop(key).stop()
+        # Remove all before waiting: a new pod must not get an informer that is about to stop.
+        unused = [key for key in self._informers if key[1] not in namespaces]
+        informers = [self._informers.pop(key) for key in unused]
+        await asyncio.gather(*(informer.stop() for informer in informers))
