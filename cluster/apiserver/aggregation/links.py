@@ -11,7 +11,7 @@ from actors.seams import Seams
 from actors.tls import public_context, unverified_context
 from cluster.apiserver.endpoints import Address
 from cluster.apiserver.proxying.answers import BackendError
-from cluster.client.errors import Unreachable
+from cluster.client.errors import Closed, Unreachable
 from cluster.client.pool import Pool, Server
 from cluster.http.client_connection import Connection, ConnectionLost
 from cluster.machinery.apiservices import ApiService
@@ -92,6 +92,8 @@ class Link:
     async def _acquire(self, pool: Pool) -> Connection:
         try:
             return await pool.acquire()
+        except Closed as error:
+            raise BackendError(f"the endpoint {pool.server.url} was removed") from error
         except Unreachable as error:
             raise BackendError(_why(error, pool.server)) from error
 
