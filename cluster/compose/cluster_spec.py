@@ -16,6 +16,7 @@ from cluster.machinery.ip_families import IPV6
 MAX_GROUPS = 4
 """Maximum number of controller manager groups in addition to the default group."""
 MAX_NODES = 200
+FORMAT_3_FIELDS = ("cluster_domain", "overlay_port")
 
 
 def ray_address(network: int) -> str:
@@ -165,7 +166,7 @@ class ClusterSpec:
     def to_dict(self) -> dict[str, Any]:
         fields = asdict(self)
         # raykube 0.4 rejects unknown fields, and its standbys read the spec during an upgrade.
-        for name in ("cluster_domain", "overlay_port"):
+        for name in FORMAT_3_FIELDS:
             if fields[name] == getattr(ClusterSpec, name):
                 del fields[name]
         return fields

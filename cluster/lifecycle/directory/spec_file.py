@@ -14,15 +14,19 @@ from actors import state_files
 from actors.state_files import DamagedFile
 from actors.version import VERSION
 from cluster.compose import HOME, ClusterSpec, copies
+from cluster.compose.cluster_spec import FORMAT_3_FIELDS
 from cluster.lifecycle.errors import LifecycleError, SpecLost
 
-FORMAT = 2
-"""The format that this version writes, and the newest that it reads."""
+FORMAT = 3
+"""The newest format that this version reads and writes."""
 
 
 def write(cluster: ClusterSpec) -> None:
-    about = {"format": FORMAT, "written_by": VERSION}
-    state_files.write_record(Path(cluster.folder, copies.SPEC), about | cluster.to_dict())
+    fields = cluster.to_dict()
+    # A cluster without the newer settings keeps format 2, and so can be rolled back.
+    needed = 2 if fields.keys().isdisjoint(FORMAT_3_FIELDS) else FORMAT
+    about = {"format": needed, "written_by": VERSION}
+    state_files.write_record(Path(cluster.folder, copies.SPEC), about | fields)
 
 
 def saved_folder(folder: Path) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import fields
+from dataclasses import fields, replace
 from pathlib import Path
 
 import pytest
@@ -64,12 +64,18 @@ def test_the_stored_shape_is_that_of_the_format_number() -> None:
     )
 
 
-def test_a_directory_without_a_format_is_read_and_saved_in_the_current_format() -> None:
+def test_a_directory_without_a_format_is_read_and_saved_in_the_format_that_it_needs() -> None:
     path = clusters.folder("old") / "cluster.json"
     path.parent.mkdir(parents=True)
     path.write_text(json.dumps({"name": "old", "folder": "/former", "network": 16}))
     clusters.save(clusters.load("old"))
+    saved = json.loads(path.read_text())
+    assert saved.pop("format") == 2
+    for name in saved.keys() - {"written_by"}:
+        assert f"ClusterSpec.{name}:" in (FORMATS / "2.txt").read_text()
+    clusters.save(replace(clusters.load("old"), overlay_port=4799))
     assert json.loads(path.read_text())["format"] == spec_file.FORMAT
+    assert clusters.load("old").overlay_port == 4799
 
 
 @pytest.mark.parametrize("content", ['{"format": 99, "network": 16}', "", "\0\0", "[]"])
