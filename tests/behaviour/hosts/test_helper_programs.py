@@ -57,7 +57,7 @@ def test_install_helpers_uses_only_sources_that_apt_trusts() -> None:
         assert "apt" not in user.run("ls", "/tmp")
 
         hide(hosts, 1, "apt-get", "nft")
-        assert "download nft: this needs apt" in user.tried("raykube", "install-helpers").stderr
+        assert "install nft: this needs apt" in user.tried("raykube", "install-helpers").stderr
 
 
 def test_a_worker_receives_system_programs_and_downloaded_programs() -> None:
