@@ -93,6 +93,8 @@ def _remove(directory: str) -> None:
 
 def _run(command: Sequence[str]) -> int:
     """Run a command, and outlive it even if a signal stops it."""
+    # A script's background job ignores SIGINT. If Ray inherits that, `ray.cancel` has no effect.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     with subprocess.Popen(command) as process:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # The terminal signals the command too.
         signal.signal(signal.SIGTERM, lambda *_: process.terminate())
