@@ -35,6 +35,8 @@ HANG_S = 600
 SUBMITTED = 12
 """Twice the hosts' CPUs, so that Ray's queue is never empty."""
 RIGHT, CANCELLED, KILLED = "right", "cancelled", "killed"
+LOST = "infrastructure: NodeLost"
+UNREACHABLE = "infrastructure: NodeUnreachable"
 SIZES = [{"cpu": 1}] * 4 + [{"cpu": 1, "memory": "64Mi"}, {"cpu": 2}, {}, {}]
 
 
@@ -244,12 +246,16 @@ class Job:
             (SHARED / "drain").touch()
 
     def lose_a_host(self) -> None:
-        with self.witnessed("loss", "infrastructure: NodeLost", node="node-2"):
+        with self.witnessed("loss", LOST, UNREACHABLE, node="node-2") as (task, _):
+            start_s = time.monotonic()
             (SHARED / "loss").touch()
             wait_until((SHARED / "loss-injected").exists, "the loss of the host")
             # The scheduler keeps binding pods to a silent node for some time.
-            never_started = self.start_witness("late", "node-2")
-        expect(outcome_of(never_started), "infrastructure: NodeLost")
+            expect(outcome_of(self.start_witness("late", "node-2")), LOST)
+            # A command gives up after 120 s. The cluster can take longer to notice the loss,
+            # because each new leader of the controller manager restarts the node's grace period.
+            if time.monotonic() - start_s < 100:
+                expect(outcome_of(task), LOST)
 
     def run(self, count: int) -> None:
         faults = [
