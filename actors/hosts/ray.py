@@ -18,6 +18,7 @@ from actors.hosts.ray_connection import (
     own_machine,
     reclaimed_hosts,
     schedulable_machines,
+    sigterm_notice_s,
 )
 from actors.hosts.ray_launch import (
     ask_supervisor,
@@ -58,5 +59,6 @@ __all__ = [
     "reclaimed_hosts",
     "relieve",
     "schedulable_machines",
+    "sigterm_notice_s",
     "supervisor_place",
 ]

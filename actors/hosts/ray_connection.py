@@ -98,6 +98,12 @@ def drain_deadlines() -> dict[str, float]:
     return {node_id: at_ms / 1000 or math.inf for node_id, at_ms in deadlines_ms.items()}
 
 
+def sigterm_notice_s() -> float:
+    """Return how long `ray start --block` drains its host after SIGTERM."""
+    # Older releases of Ray exit at once, and lack this setting.
+    return float(getattr(ray._private.ray_constants, "RAY_GRACEFUL_SHUTDOWN_DRAIN_TIMEOUT_S", 0))
+
+
 def own_machine(found: Sequence[Machine]) -> Machine:
     """Return the host that this process runs on."""
     node_id = ray.get_runtime_context().get_node_id()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
+from actors.placement import Machine
 from cluster.client import pods
 from cluster.cloud.interface import CloudContext, Object
 from cluster.cloud.providers.ray.controller import MachinesController
@@ -26,13 +27,48 @@ def grace_period_s(pod: Object, left_s: float) -> int:
     return int(min(own_s, max(1.0, left_s - _MARGIN_S)))
 
 
+class DrainNotices:
+    """Separates the hosts that are leaving from those on which Ray may only be restarting.
+
+    `ray start --block` announces SIGTERM as a preemption with `restart_notice_s` of notice, also
+    when its container or service restarts. Ray does not publish the reason for a drain, so only a
+    longer notice or a spot host's label shows that the host will not return.
+    """
+
+    def __init__(self, restart_notice_s: float) -> None:
+        self._restart_notice_s = restart_notice_s
+        self._leaving_ids: set[str] = set()
+
+    def observe(self, host: Machine, left_s: float) -> None:
+        # The result is remembered, because every notice is short just before its deadline.
+        if host.is_spot or left_s > self._restart_notice_s + _MARGIN_S:
+            self._leaving_ids.add(host.node_id)
+
+    def forget_except(self, draining_ids: Iterable[str]) -> None:
+        self._leaving_ids.intersection_update(draining_ids)
+
+    def requires_eviction(self, host: Machine, pod: Object) -> bool:
+        if not pods.must_be_evicted(pod):
+            return False
+        if host.node_id in self._leaving_ids:
+            return True
+        # Nothing would recreate a bare pod, whereas a returning kubelet restarts its containers.
+        # If the host does not return, the pod is deleted with its Node.
+        is_bare = meta.controller_of(pod) is None
+        can_restart = pod["spec"].get("restartPolicy") != "Never"
+        return not (is_bare and can_restart)
+
+
 class HostDrains(MachinesController):
     name = "host-drains"
     look_s = 2.0
 
     def __init__(self, context: CloudContext) -> None:
+        from actors.hosts import ray as ray_host
+
         super().__init__(context)
         self._nodes = self.informers.of("nodes")
+        self._notices = DrainNotices(ray_host.sigterm_notice_s())
 
     def watches(self) -> Sequence[Watch]:
         return [Watch("nodes", lambda _node: ())]
@@ -43,23 +79,26 @@ class HostDrains(MachinesController):
         deadlines = await asyncio.to_thread(ray_host.drain_deadlines)
         nodes = [node for node in self._nodes.list() if deadlines or _cordoned_for(node)]
         live = await self._instances.live() if nodes else ()
-        draining = {}
+        self._notices.forget_except(deadlines)
+        draining: dict[str, Machine] = {}
         # All nodes are cordoned first, so that no replacement pod lands on another of them.
         for node in nodes:
             if (host := self._instances.among(node, live)) is None:
                 continue
             if host.node_id in deadlines:
-                draining[meta.name(node)] = deadlines[host.node_id]
+                draining[meta.name(node)] = host
+                self._notices.observe(host, deadlines[host.node_id] - self.clock.wall())
                 if not node["spec"].get("unschedulable"):
                     await self._set_cordon(node, host.node_id)
                     self.events.event(node, "Warning", "HostDraining", "Ray is draining the host")
             elif _cordoned_for(node) not in ("", host.node_id):  # Ray has restarted on the host.
                 await self._set_cordon(node, None)
-        for name, deadline_s in draining.items():
+        for name, host in draining.items():
             listed = await self.client.list("pods", field_selector=f"spec.nodeName={name}")
-            for pod in filter(pods.must_be_evicted, listed["items"]):
-                if not pod["metadata"].get("deletionTimestamp"):
-                    await self._evict(pod, deadline_s - self.clock.wall())
+            for pod in listed["items"]:
+                is_terminating = bool(pod["metadata"].get("deletionTimestamp"))
+                if not is_terminating and self._notices.requires_eviction(host, pod):
+                    await self._evict(pod, deadlines[host.node_id] - self.clock.wall())
 
     async def _set_cordon(self, node: Object, node_id: str | None) -> None:
         metadata = {"annotations": {CORDONED_FOR: node_id}}

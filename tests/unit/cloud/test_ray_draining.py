@@ -1,0 +1,52 @@
+"""A drain deletes a bare pod only if its host will not return."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+
+from actors.placement import Machine
+from cluster.cloud.providers.ray.draining import DrainNotices
+from cluster.machinery.meta import Object
+
+SIGTERM_NOTICE_S = 30.0
+HOST = Machine("192.0.2.1", "", "id1", {})
+SPOT_HOST = Machine("192.0.2.2", "", "id2", {}, {"ray.io/market-type": "spot"})
+
+
+def make_pod(owner_kind: str = "", restart_policy: str = "Always") -> Object:
+    owners = [{"kind": owner_kind, "controller": True}] if owner_kind else []
+    return {"metadata": {"ownerReferences": owners}, "spec": {"restartPolicy": restart_policy}}
+
+
+def after_notice(host: Machine, left_s: float) -> DrainNotices:
+    notices = DrainNotices(SIGTERM_NOTICE_S)
+    notices.observe(host, left_s)
+    return notices
+
+
+@pytest.mark.parametrize("restart_policy", ["Always", "OnFailure"])
+def test_a_bare_pod_stays_while_ray_may_be_restarting(restart_policy: str) -> None:
+    notices = after_notice(HOST, SIGTERM_NOTICE_S)
+    assert not notices.requires_eviction(HOST, make_pod(restart_policy=restart_policy))
+
+
+def test_pods_that_are_recreated_or_cannot_restart_are_evicted_on_any_notice() -> None:
+    notices = after_notice(HOST, SIGTERM_NOTICE_S)
+    assert notices.requires_eviction(HOST, make_pod("ReplicaSet"))
+    assert notices.requires_eviction(HOST, make_pod(restart_policy="Never"))
+
+
+@pytest.mark.parametrize(("host", "left_s"), [(HOST, 120.0), (HOST, math.inf), (SPOT_HOST, 10.0)])
+def test_a_bare_pod_is_evicted_from_a_host_that_leaves(host: Machine, left_s: float) -> None:
+    notices = after_notice(host, left_s)
+    assert notices.requires_eviction(host, make_pod())
+    assert not notices.requires_eviction(host, make_pod("DaemonSet"))
+
+
+def test_a_long_notice_still_applies_just_before_its_deadline() -> None:
+    notices = after_notice(HOST, 120.0)
+    notices.forget_except([HOST.node_id])
+    notices.observe(HOST, 5.0)
+    assert notices.requires_eviction(HOST, make_pod())
