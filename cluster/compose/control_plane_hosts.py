@@ -65,6 +65,7 @@ class _Cost(NamedTuple):
     is_spot: bool
     peers_on_host: int
     peers_in_zone: int
+    leaves_head_without_api: bool
 
 
 _CAUSES = (
@@ -73,6 +74,7 @@ _CAUSES = (
     "which is not a spot host",
     "to spread the replicas over hosts",
     "to spread the replicas over zones",
+    "so that a port-forward to Ray's head reaches the API",
 )
 """The explanation of a move that lowers each field of `_Cost`."""
 
@@ -98,6 +100,8 @@ class Planner:
     """The hosts that are down and will not return. Other hosts that are down may return."""
     unusable: Collection[str] = ()
     """The live hosts that must not receive a replica."""
+    hosts_are_pods: bool = False
+    """Whether Ray runs in pods. Users then reach the API through the head, whose label is fixed."""
 
     def next_move(self) -> Move | None:
         """Return the most urgent move that is safe now, or None if the placement is final."""
@@ -194,12 +198,15 @@ class Planner:
     def _cost(self, replica: Replica, host: Machine) -> _Cost:
         staying = (peer for peer in self._peers(replica) if peer.host not in self.draining)
         peer_hosts = list(filter(None, map(self._host_of, staying)))
+        is_head_covered = any(each.is_head for each in (host, *peer_hosts))
+        is_needed_on_head = self.hosts_are_pods and replica.kind == SERVER
         return _Cost(
             lacks_node=self._needs_node(replica) and host.pin not in self._node_hosts,
             is_unselected=not is_selected(self.cluster, host),
             is_spot=host.is_spot,
             peers_on_host=sum(each.pin == host.pin for each in peer_hosts),
             peers_in_zone=sum(each.zone == host.zone for each in peer_hosts),
+            leaves_head_without_api=is_needed_on_head and not is_head_covered,
         )
 
     def _needs_node(self, replica: Replica) -> bool:

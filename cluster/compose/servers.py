@@ -13,6 +13,11 @@ from cluster.compose.node_options import LOCALHOST
 from cluster.compose.store_access import AUX, MAIN
 
 
+def hosts_are_pods() -> bool:
+    """Return whether Ray runs in the pods of another Kubernetes cluster, as with KubeRay."""
+    return "KUBERNETES_SERVICE_HOST" in os.environ
+
+
 def issuer(cluster: ClusterSpec) -> str:
     """Return the issuer of service account tokens."""
     return f"https://{_service_name(cluster)}"
@@ -71,8 +76,8 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     config |= front
     if builder.layout.localhost_port:
         config["localhost_port"] = builder.layout.localhost_port
-    elif not server.address.startswith("127.") and "KUBERNETES_SERVICE_HOST" in os.environ:
-        # Ray runs in pods. On other hosts, localhost's ports may belong to other clusters.
+    elif not server.address.startswith("127.") and hosts_are_pods():
+        # On other hosts, localhost's ports may belong to other clusters.
         config["also_on_localhost"] = True
     if builder.cluster.aux_store:
         config["aux_store"] = [*builder.layout.addresses_of(AUX, AUX.client_port).values()]

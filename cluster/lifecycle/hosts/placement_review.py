@@ -10,6 +10,7 @@ from actors.repairs import Review
 from cluster.compose import ClusterSpec
 from cluster.compose.control_plane_hosts import MOVABLE, NODE, Move, Planner, Replica
 from cluster.compose.layout import is_single_host
+from cluster.compose.servers import hosts_are_pods
 from cluster.lifecycle import intents
 from cluster.lifecycle.directory import host_records, spec_file
 from cluster.lifecycle.intents import Operation
@@ -34,7 +35,7 @@ def observe(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Planner:
         records = host_records.recall(cluster.folder) if any(h.is_head for h in live) else []
         heads = {each.machine.pin for each in records if each.machine.is_head}
         lost = absent & (heads | ray_host.reclaimed_hosts())
-    return Planner(cluster, replicas, live, draining, lost)
+    return Planner(cluster, replicas, live, draining, lost, hosts_are_pods=hosts_are_pods())
 
 
 def next_move(planner: Planner) -> Move | None:

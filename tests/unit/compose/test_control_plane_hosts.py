@@ -108,8 +108,31 @@ def test_with_autoscaling_the_control_plane_holds_only_the_permanent_number_of_h
     assert control_plane_hosts.first_hosts(elastic, live, HEAD) == [HEAD]
 
 
+def next_server_move(server_hosts: str, *, hosts_are_pods: bool) -> str:
+    """Return the next move of these API servers, on three hosts that each have a node."""
+    live = HEAD, host(2), host(3)
+    nodes = [Replica(f"node-{index}", each.pin) for index, each in enumerate(live)]
+    servers = [
+        Replica(f"api-server-{index}", host(int(number)).pin)
+        for index, number in enumerate(server_hosts)
+    ]
+    planner = Planner(CLUSTER, [*nodes, *servers], live, hosts_are_pods=hosts_are_pods)
+    return str(planner.next_move() or "")
+
+
+def test_in_pods_one_api_server_returns_to_a_new_head() -> None:
+    assert "api-server-0 from 10.0.0.2 to 10.0.0.1" in next_server_move("2", hosts_are_pods=True)
+    assert "api-server-1 from 10.0.0.3 to 10.0.0.1" in next_server_move("23", hosts_are_pods=True)
+    assert next_server_move("21", hosts_are_pods=True) == ""
+
+
+def test_on_other_hosts_the_api_server_keeps_the_address_in_its_users_kubeconfigs() -> None:
+    assert next_server_move("2", hosts_are_pods=False) == ""
+
+
+@pytest.mark.parametrize("in_pods", [False, True])
 @pytest.mark.parametrize("seed", range(50))
-def test_any_placement_settles_and_leaves_the_draining_hosts(seed: int) -> None:
+def test_any_placement_settles_and_leaves_the_draining_hosts(seed: int, in_pods: bool) -> None:
     draw = random.Random(seed)
     workers = [host(n, {ZONE: draw.choice("abc")} | draw.choice([{}, SPOT])) for n in range(2, 8)]
     live, draining = [HEAD, *workers], {each.pin for each in draw.sample(workers, 2)}
@@ -123,6 +146,7 @@ def test_any_placement_settles_and_leaves_the_draining_hosts(seed: int) -> None:
     )
     names = [each.name for each in control_plane_hosts.replicas_of(compose.layout(cluster, live))]
     planner = Planner(cluster, [Replica(n, draw.choice(live).pin) for n in names], live, draining)
+    planner = replace(planner, hosts_are_pods=in_pods)
     for _ in range(2 * len(names)):
         if move := planner.next_move():
             planner = planner.with_host(move.replica.name, move.target.pin)
