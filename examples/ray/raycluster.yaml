@@ -1,7 +1,8 @@
 # Ray by KubeRay, and raykube on it. Fill in the image: see Dockerfile.
 #   kubectl apply -f examples/ray/raycluster.yaml
+#   kubectl wait --for=condition=RayClusterProvisioned raycluster/raykube --timeout=30m
 #   head=$(kubectl get pod -l ray.io/cluster=raykube,ray.io/node-type=head -o name)
-#   kubectl exec $head -- sh -c 'cat ~/raykube-up.log'
+#   kubectl exec $head -- sh -c 'flock ~/raykube-up.log cat ~/raykube-up.log'
 #   kubectl exec $head -- raykube kubeconfig > kubeconfig
 #   kubectl port-forward $head 6443 &
 #   kubectl --kubeconfig=kubeconfig --server=https://localhost:6443 get nodes
@@ -27,9 +28,11 @@ spec:
                 command:
                 - bash
                 - -c
+                # The lock lets readers of the log wait for the command.
                 # Calico drops VXLAN from pods on the default port. The DNS setting resolves the outer cluster's Services.
                 - >-
-                  setsid --fork raykube up --ray-address auto --nodes auto --resume --min-hosts 3 --wait 30m
+                  setsid --fork flock --close ~/raykube-up.log
+                  raykube up --ray-address auto --nodes auto --resume --min-hosts 3 --wait 30m
                   --overlay-port 4799 --set dns.fallthrough=true >~/raykube-up.log 2>&1 </dev/null
         volumes: [{name: raykube, emptyDir: {}}]
   workerGroupSpecs:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import importlib.util
 import json
+import os
 import re
+import shlex
+import subprocess
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -12,6 +15,7 @@ from typing import Any
 import jsonschema
 import yaml
 from packaging.requirements import Requirement
+from patience import eventually, seconds
 
 from actors.hosts.ray_autoscaling import can_shrink
 
@@ -51,3 +55,21 @@ def test_the_example_allows_kuberays_autoscaler_v2() -> None:
     spec = example("raycluster.yaml")["spec"]
     for group in (spec["headGroupSpec"], *spec["workerGroupSpecs"]):
         assert "restartPolicy" not in group["template"]["spec"]
+
+
+def test_the_instructions_print_the_log_only_after_raykube_up_has_exited(tmp_path: Path) -> None:
+    """The next instruction needs the cluster, whereas the head's hook returns at once."""
+    head = example("raycluster.yaml")["spec"]["headGroupSpec"]["template"]["spec"]
+    hook = head["containers"][0]["lifecycle"]["postStart"]["exec"]["command"]
+    text = (EXAMPLES / "raycluster.yaml").read_text(encoding="utf-8")
+    [instruction] = re.findall(r"^# +kubectl exec \$head -- (.*raykube-up\.log.*)", text, re.M)
+    slow_raykube = tmp_path / "raykube"
+    slow_raykube.write_text("#!/bin/sh\ntouch ~/started; sleep 0.5; echo is up\n", encoding="utf-8")
+    slow_raykube.chmod(0o755)
+    environment = {"HOME": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+
+    subprocess.run(hook, env=environment, check=True)
+    eventually((tmp_path / "started").exists)
+    reader = shlex.split(instruction, comments=True)
+    log = subprocess.check_output(reader, env=environment, text=True, timeout=seconds())
+    assert log == "is up\n"
