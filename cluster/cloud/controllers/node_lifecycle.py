@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from cluster.cloud.controllers import instances
 from cluster.cloud.interface import CloudContext, Object
 from cluster.controllers.framework import Controller, Result, Watch
+from cluster.controllers.removal import remove
 from cluster.machinery import meta
 from cluster.machinery.status import ApiError
 
@@ -55,12 +56,11 @@ class CloudNodeLifecycleController(Controller):
         text = f"Deleting node {name} because it does not exist in the cloud provider"
         self.events.event(reference, "Normal", "DeletingNode", text)
         try:
-            await self.client.delete("nodes", name, uid=uid)
+            await remove(self.client, "nodes", node, "its instance does not exist in the cloud")
         except ApiError as error:
-            if error.code != 404:
-                text = f"Failed deleting node {name}: {error}"
-                self.events.event(reference, "Warning", "DeletingNodeFailed", text)
-                raise
+            text = f"Failed deleting node {name}: {error}"
+            self.events.event(reference, "Warning", "DeletingNodeFailed", text)
+            raise
 
     async def _write_taints(self, node: Object, taints: list[Object]) -> None:
         metadata = node["metadata"]

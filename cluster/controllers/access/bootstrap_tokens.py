@@ -73,7 +73,7 @@ class TokenCleaner(Controller):
             return None
         if ends_s > self.clock.wall():
             return Result(ends_s - self.clock.wall())
-        await remove(self.client, "secrets", secret)
+        await remove(self.client, "secrets", secret, "the bootstrap token has expired")
         return None
 
 

@@ -11,9 +11,9 @@ from cryptography import x509
 
 from cluster.controllers.access import signing_rules as rules
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.removal import remove_unless_replaced
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
-from cluster.machinery.status import ApiError
 from cluster.pki import Authority, KeyPair
 
 REQUESTS = "certificatesigningrequests.certificates.k8s.io"
@@ -149,11 +149,7 @@ class CertificateCleaner(Controller):
         left_s = ends_s(found) - self.clock.wall()
         if left_s > 0:
             return Result(left_s)
-        try:
-            await self.client.delete(REQUESTS, key, uid=found["metadata"]["uid"])
-        except ApiError as error:
-            if error.code not in (404, 409):
-                raise
+        await remove_unless_replaced(self.client, REQUESTS, found, "it has expired")
         return None
 
 

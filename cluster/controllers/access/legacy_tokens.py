@@ -62,7 +62,7 @@ class LegacyTokenCleaner(Controller):
             today = datetime.datetime.fromtimestamp(now_s, datetime.UTC).strftime("%Y-%m-%d")
             await self._label(secret, today)
         elif since_s + self._period_s <= now_s:
-            await remove(self.client, "secrets", secret)
+            await remove(self.client, "secrets", secret, "the legacy token is invalid and unused")
             return None
         return Result(LOOK_S)
 

@@ -11,9 +11,9 @@ import copy
 from collections.abc import Iterable, Sequence
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.removal import remove_unless_replaced
 from cluster.machinery import jwt, meta
 from cluster.machinery.meta import Object
-from cluster.machinery.status import ApiError
 
 TYPE = "kubernetes.io/service-account-token"
 ISSUER, CLAIM_PREFIX = "kubernetes/serviceaccount", "kubernetes.io/serviceaccount"
@@ -77,14 +77,7 @@ class ServiceAccountTokens(Controller):
         return await self.client.find("serviceaccounts", name, namespace) if name else None
 
     async def _delete(self, secret: Object) -> None:
-        metadata = secret["metadata"]
-        try:
-            await self.client.delete(
-                "secrets", metadata["name"], metadata["namespace"], uid=metadata["uid"]
-            )
-        except ApiError as error:
-            if error.code not in (404, 409):
-                raise
+        await remove_unless_replaced(self.client, "secrets", secret, "its service account is gone")
 
     def _filled(self, secret: Object, account: Object) -> Object:
         """Return a copy of the Secret with the current CA and the missing keys."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -20,6 +21,8 @@ from cluster.machinery import meta, selectors
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
@@ -164,6 +167,7 @@ class HorizontalPodAutoscalerController(Controller):
             return False
         message = f"the HPA controller was able to update the target scale to {desired}"
         self._set_condition(scaler, "AbleToScale", True, "SucceededRescale", message)
+        log.info("scaled the target of %s to %d: %s", meta.key(scaler), desired, reason)
         self.events.event(scaler, "Normal", "SuccessfulRescale", summary)
         now = meta.format_time(self.clock.wall())
         scaler["status"] |= {"desiredReplicas": desired, "lastScaleTime": now}

@@ -30,6 +30,7 @@ from cluster.controllers.garbage_collection.ownership_graph import (
     Node,
     OwnershipGraph,
 )
+from cluster.controllers.removal import log_deletion
 from cluster.machinery import lifetimes
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource, for_kind
@@ -231,8 +232,7 @@ class GarbageCollector(Controller):
             # A refused condition must not keep the pod. After a conflict, the deletion fails too.
             with contextlib.suppress(ApiError):
                 node = await self._mark_disrupted(node, reason, message)
-        if await self._delete(node, Owners()):
-            log.info("deleted %s %s/%s: %s", node.resource.kind, node.namespace, node.name, message)
+        await self._delete(node, Owners(), message)
 
     async def _mark_disrupted(self, node: Node, reason: str, message: str) -> Node:
         """Record the cause of a pod's deletion for its watchers, and return the new version."""
@@ -306,7 +306,8 @@ class GarbageCollector(Controller):
         if owners.solid and lost:
             await self._drop_owners(node, lost)
         elif not owners.solid:
-            return await self._delete(node, owners)
+            names = ", ".join(f"{each['kind']} {each['name']}" for each in node.owners)
+            return await self._delete(node, owners, f"its owners are gone or terminating: {names}")
         return True
 
     def _warn(self, node: Node, reason: str, message: str) -> None:
@@ -361,7 +362,7 @@ class GarbageCollector(Controller):
             raise
         return found if found["metadata"]["uid"] == node.uid else None
 
-    async def _delete(self, node: Node, owners: Owners) -> bool:
+    async def _delete(self, node: Node, owners: Owners, reason: str) -> bool:
         """Delete an object. Return False if its UID or resource version has changed.
 
         The object's finalizers determine the propagation policy, unless an owner in foreground
@@ -388,6 +389,8 @@ class GarbageCollector(Controller):
             if error.code not in (404, 409):
                 raise
             return error.code == 404
+        key = f"{node.namespace}/{node.name}" if node.namespace else node.name
+        log_deletion(node.resource.group_resource, key, reason)
         return True
 
     async def _break_cycles(self, node: Node, dependents: Sequence[Node]) -> None:

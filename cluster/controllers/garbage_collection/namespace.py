@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
@@ -14,6 +15,8 @@ from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource, find
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 FINALIZER = "kubernetes"
 PARALLEL = 16
@@ -110,6 +113,8 @@ class NamespaceController(Controller):
         self, resource: Resource, namespace: str, items: Sequence[Object], progress: Progress
     ) -> None:
         """Delete objects, in a single request if the resource supports deletecollection."""
+        text = "deleting %d %s: their namespace %s is being deleted"
+        log.info(text, len(items), resource.group_resource, namespace)
         if "deletecollection" in resource.verbs:
             try:
                 await self.client.delete_collection(resource, namespace, propagation="Background")

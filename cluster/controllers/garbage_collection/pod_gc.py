@@ -10,6 +10,7 @@ from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.nodes import taints
 from cluster.controllers.nodes.node_lifecycle import index_by_node
 from cluster.controllers.nodes.taint_eviction import disruption_condition
+from cluster.controllers.removal import log_deletion
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -62,14 +63,14 @@ class PodGarbageCollector(Controller):
         name = pods.node_name(pod)
         if not name:
             if pods.is_deleting(pod):
-                await self._delete(pod)
+                await self._delete(pod, "it is terminating and has no node")
             return None
         node = self.informers.of("nodes").get(name)
         if node is None:
             return await self._on_missing_node(pod, name)
         self._missing_since_s.pop(name, None)
         if pods.is_deleting(pod) and _out_of_service(node):
-            await self._delete(pod)
+            await self._delete(pod, f"it is terminating, and node {name} is out of service")
         return None
 
     async def _collect_finished(self) -> Result | None:
@@ -78,7 +79,7 @@ class PodGarbageCollector(Controller):
             return Result(wait_s)
         self._collected_s = self.clock.now()
         for pod in surplus(self._pods.by_index("finished", ""), self._finished_kept):
-            await self._delete(pod)
+            await self._delete(pod, f"more than {self._finished_kept} pods have finished")
         return None
 
     async def _on_missing_node(self, pod: Object, name: str) -> Result | None:
@@ -91,15 +92,16 @@ class PodGarbageCollector(Controller):
         except ApiError as error:
             if error.code != 404:
                 raise
-            await self._delete(pod, "PodGC: node no longer exists")
+            await self._delete(pod, f"node {name} is gone", "PodGC: node no longer exists")
         return None
 
-    async def _delete(self, pod: Object, disruption: str = "") -> None:
+    async def _delete(self, pod: Object, reason: str, disruption: str = "") -> None:
         """Delete a pod without a grace period, because no kubelet is left to stop it."""
         try:
             if not pods.is_terminated(pod):
                 await self._mark_failed(pod, disruption)
             await remove_now(self.client, pod)
+            log_deletion("pods", meta.key(pod), reason)
         except ApiError as error:
             if error.code not in (404, 409):
                 raise

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster.controllers.framework import Controller, Result, Watch
+from cluster.controllers.removal import log_deletion
 from cluster.controllers.workloads.job_view import is_finished
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -40,6 +41,7 @@ class TtlAfterFinishedController(Controller):
             await self.client.delete(
                 "jobs.batch", name, namespace, uid=metadata["uid"], propagation="Foreground"
             )
+            log_deletion("jobs.batch", meta.key(job), "its ttlSecondsAfterFinished has passed")
         except ApiError as error:
             if error.code not in (404, 409):
                 raise

@@ -56,7 +56,7 @@ class EndpointsController(ServiceController):
         if current is None:
             return
         if current is abandoned or MANAGED_BY in (current["metadata"].get("labels") or {}):
-            await remove(self.client, "endpoints", current)
+            await remove(self.client, "endpoints", current, "no Service manages them")
 
     async def _write(self, new: Object, current: Object | None) -> None:
         if current is None:

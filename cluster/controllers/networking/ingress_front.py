@@ -66,7 +66,7 @@ class IngressFrontController(Controller):
         wanted = await self._wanted()
         for service in self._services.by_index("front", ALL):
             if service["metadata"]["name"] not in wanted:
-                await remove(self.client, "services", service)
+                await remove(self.client, "services", service, "no Ingress or Gateway needs it")
         failure: ApiError | None = None
         for front, (about, ports) in wanted.items():
             try:
@@ -102,7 +102,7 @@ class IngressFrontController(Controller):
     async def _follow_node(self, piece: Object) -> None:
         node = self._nodes.get(registration.node_of(piece))
         if node is None:
-            await remove(self.client, SLICES, piece)
+            await remove(self.client, SLICES, piece, "its node is gone")
             return
         ready = meta.condition_is(node, "Ready")
         if change := registration.with_readiness(piece, ready=ready):

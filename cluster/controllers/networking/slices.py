@@ -55,7 +55,7 @@ async def replace(
     for new, old in updates:
         await _update(client, new, old)
     for old in left.values():
-        await remove(client, SLICES, old)
+        await remove(client, SLICES, old, "its Service no longer needs it")
 
 
 def _is_same_slice(old: Object, new: Object) -> bool:

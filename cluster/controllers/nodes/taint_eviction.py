@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Sequence
 
 from cluster.client.pods import patch_status
@@ -9,9 +10,12 @@ from cluster.controllers import pods
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.nodes import taints
 from cluster.controllers.nodes.node_lifecycle import index_by_node
+from cluster.controllers.removal import remove
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 
 class TaintEvictionController(Controller):
@@ -50,6 +54,7 @@ class TaintEvictionController(Controller):
             return None
         now_s = self.clock.wall()
         if due_s > now_s:
+            log.debug("not evicting pod %s for %.0f s: it tolerates the taint", key, due_s - now_s)
             return Result(due_s - now_s)
         if await self._is_due(pod, self._first_seen_s[key]):
             await evict(self, pod, "TaintManagerEviction", "Taint manager")
@@ -82,14 +87,13 @@ def _evicts(node: Object) -> bool:
 
 async def evict(controller: Controller, pod: Object, event: str, manager: str) -> None:
     """Delete a pod because of a taint. `manager` is the controller name for the pod's condition."""
-    metadata, text = pod["metadata"], f"Marking for deletion Pod {meta.key(pod)}"
+    text = f"Marking for deletion Pod {meta.key(pod)}"
     controller.events.event(pod, "Normal", event, text)
     reason = f"DeletionBy{manager.title().replace(' ', '')}"
     text = f"{manager}: deleting due to NoExecute taint"
     try:
         await mark_disrupted(controller.context, pod, reason, text)
-        key = metadata["name"], metadata["namespace"]
-        await controller.client.delete("pods", *key, uid=metadata["uid"])
+        await remove(controller.client, "pods", pod, f"{text}, on node {pods.node_name(pod)}")
     except ApiError as error:
         if error.code not in (404, 409):
             raise

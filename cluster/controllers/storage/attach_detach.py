@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from cluster.controllers import pods
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.removal import remove_unless_replaced
 from cluster.controllers.storage.volume_protection import claims_of
 from cluster.machinery import csi_names, meta
 from cluster.machinery.meta import Object
@@ -223,11 +224,8 @@ class AttachDetach(Controller):
         self._made.pop(metadata["name"], None)  # The cache has it, and will report its removal.
         if metadata.get("deletionTimestamp"):
             return
-        try:
-            await self.client.delete(ATTACHMENTS, metadata["name"], uid=metadata["uid"])
-        except ApiError as error:
-            if error.code not in (404, 409):
-                raise
+        reason = "no pod on its node needs the volume"
+        await remove_unless_replaced(self.client, ATTACHMENTS, attachment, reason)
 
 
 def _has_stopped(pod: Object) -> bool:

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from cluster.client import ClientError
 from cluster.controllers import finalizers
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.removal import remove
 from cluster.controllers.storage import csi_drivers, csi_sources, snapshot_contents, snapshots
 from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
 from cluster.controllers.storage.snapshots import CLASSES, CONTENTS, SNAPSHOTS
@@ -254,7 +255,7 @@ class CsiSnapshotter(Controller):
             return Result(_RETRY_S)
         if content is not None and content["spec"]["deletionPolicy"] == "Delete":
             if not content["metadata"].get("deletionTimestamp"):
-                await self.client.delete(CONTENTS, name, uid=content["metadata"]["uid"])
+                await remove(self.client, CONTENTS, content, "its VolumeSnapshot is being deleted")
             return Result(_RETRY_S)
         await finalizers.remove(self.client, SNAPSHOTS, snapshot, BOUND)
         return None

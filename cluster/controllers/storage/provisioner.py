@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from cluster.client import ClientError
 from cluster.controllers import finalizers
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.removal import remove_unless_replaced
 from cluster.machinery import meta
 from cluster.machinery import volume_matching as matching
 from cluster.machinery.meta import Object
@@ -220,12 +221,8 @@ class Provisioner(Controller):
 
     async def _delete(self, volume: Object) -> None:
         """Delete a PersistentVolume. Its finalizer keeps it until the storage is removed."""
-        uid = volume["metadata"]["uid"]
-        try:
-            await self.client.delete(VOLUMES, meta.name(volume), uid=uid)
-        except ApiError as error:
-            if error.code not in (404, 409):
-                raise
+        reason = "its claim is gone, and its reclaim policy is Delete"
+        await remove_unless_replaced(self.client, VOLUMES, volume, reason)
 
 
 def _volume_name(claim: Object) -> str:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cluster.controllers.framework import Context, Controller, Result, Watch, then_write_status
+from cluster.controllers.removal import log_deletion
 from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads.job_view import is_finished
 from cluster.machinery import cron, cron_times, meta
@@ -132,7 +133,7 @@ class CronJobController(Controller):
             return
         if policy == "Replace":
             for reference in status["active"]:
-                await self._delete(cronjob, reference["name"], reference["uid"])
+                await self._delete(cronjob, reference, "its concurrencyPolicy is Replace")
             status["active"] = []
         job = await self._create(cronjob, new)
         if job is not None:
@@ -164,12 +165,14 @@ class CronJobController(Controller):
             return
         for job in beyond_history(cronjob, jobs):
             try:
-                await self._delete(cronjob, job["metadata"]["name"], job["metadata"]["uid"])
+                await self._delete(cronjob, job["metadata"], "it exceeds the history limit")
             except ApiError as error:  # An old Job must not block the next run.
                 message = f"failed to delete job {meta.name(job)}: {error}"
                 self.events.event(cronjob, "Warning", "FailedDelete", message)
 
-    async def _delete(self, cronjob: Object, name: str, uid: str) -> None:
+    async def _delete(self, cronjob: Object, job: Object, reason: str) -> None:
+        """Delete the Job with the `name` and `uid` in `job`."""
+        name, uid = job["name"], job["uid"]
         try:
             await self.client.delete(
                 JOBS, name, meta.namespace(cronjob), uid=uid, propagation="Background"
@@ -178,6 +181,7 @@ class CronJobController(Controller):
             if error.code not in (404, 409):
                 raise
             return
+        log_deletion(JOBS, f"{meta.namespace(cronjob)}/{name}", reason)
         self.events.event(cronjob, "Normal", "SuccessfulDelete", f"Deleted job {name}")
 
 

@@ -83,10 +83,12 @@ class DaemonSetController(Controller):
         nodes, now_s = self._nodes.list(), self.clock.wall()
         changes = decision.placement(owner, nodes, by_node, digest, now_s)
         changes.delete, again = self._not_too_often(key, owner, changes.delete)
+        reason = "the pod has failed, is a duplicate, or does not belong on its node"
         if not changes.create and not changes.delete and decision.is_rolling(owner):
+            reason = "a rolling update replaces the pod"
             changes = decision.update(owner, nodes, by_node, digest, now_s)
         new = [self._pod(owner, node, digest) for node in changes.create[:BURST]]
-        deleting = self._control.delete(key, owner, changes.delete[:BURST])
+        deleting = self._control.delete(key, owner, changes.delete[:BURST], reason)
         creating = self._control.create(key, owner, new)
         raise_first(await asyncio.gather(deleting, creating, return_exceptions=True))
         return again

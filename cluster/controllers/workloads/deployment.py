@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import logging
 from collections.abc import Iterable, Sequence
 
 from cluster.controllers import pods
@@ -17,6 +18,8 @@ from cluster.controllers.workloads.own_writes import OwnWrites
 from cluster.machinery import meta, selectors
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 SETS = "replicasets.apps"
 DEPLOYMENTS = "deployments.apps"
@@ -276,6 +279,11 @@ class DeploymentController(Controller):
         direction = "up" if after > before else "down"
         message = f"Scaled {direction} replica set {_name(item)} from {before} to {after}"
         if after != before:
+            desired = deployment["spec"].get("replicas", 1)
+            text = (
+                "scaled replica set %s from %d to %d: its Deployment has %d replicas, revision %d"
+            )
+            log.info(text, meta.key(item), before, after, desired, facts.revision(deployment))
             self.events.event(deployment, "Normal", "ScalingReplicaSet", message)
 
     async def _clean_up(self, deployment: Object, old: Sequence[Object]) -> None:
@@ -288,7 +296,7 @@ class DeploymentController(Controller):
             settled = seen >= item["metadata"].get("generation", 0)
             if facts.counted(item, "replicas") or facts.wanted(item) or not settled:
                 continue
-            await remove(self.client, SETS, item)
+            await remove(self.client, SETS, item, "it exceeds revisionHistoryLimit")
 
     async def _note_pause(self, deployment: Object) -> bool:
         """Record a pause or resume in the Progressing condition. Return True if it was written."""

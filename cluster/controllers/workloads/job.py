@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import cast
@@ -34,6 +35,8 @@ from cluster.controllers.workloads.pod_control import (
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 JOBS = "jobs.batch"
 ORPHAN = "orphan:"
@@ -120,7 +123,9 @@ class JobController(Controller):
             lambda error: self._write_status(key, view, None if error else end, fresh)
         ):
             if end is not None and fresh:
-                await self._control.delete(key, job, view.active, whatever_they_do=True)
+                await self._control.delete(
+                    key, job, view.active, "it has finished", whatever_they_do=True
+                )
             elif fresh and not pods.is_deleting(job):
                 again = await self._manage(key, view, now_s)
         return _sooner(again, view.deadline_in_s(now_s) if end is None else None)
@@ -173,6 +178,7 @@ class JobController(Controller):
         record = self._failures[key]
         wait_s = record.last_s + backoff_s(record.count) - now_s
         if not view.per_index and record.count and wait_s > 0:
+            log.debug("creating no pod for job %s for %.0f s: its pods have failed", key, wait_s)
             return Result(wait_s)
         return await self._create(key, view, now_s)
 
@@ -184,7 +190,8 @@ class JobController(Controller):
         tracked = [pod for pod in surplus if is_tracked(pod)]
         untracked = await self._untrack_all(tracked, ("uid", "resourceVersion"))
         others = [pod for pod in surplus if not is_tracked(pod)]
-        await self._control.delete(key, job, [*others, *filter(None, untracked)])
+        reason = "it is suspended" if is_suspended(job) else "it has more pods than it needs"
+        await self._control.delete(key, job, [*others, *filter(None, untracked)], reason)
 
     async def _create(self, key: str, view: View, now_s: float) -> Result | None:
         count = min(view.missing, BURST)

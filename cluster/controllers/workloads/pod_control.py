@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from cluster.client import Informer, UnknownOutcome
 from cluster.controllers import namespaces, pods
 from cluster.controllers.framework import Controller, Result
+from cluster.controllers.removal import log_deletion
 from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads.expectations import Expectations
 from cluster.machinery import meta
@@ -193,7 +194,13 @@ class PodControl:
         return mine is not None and its is not None and mine["uid"] == its["uid"]
 
     async def delete(
-        self, key: str, owner: Object, chosen: Sequence[Object], *, whatever_they_do: bool = False
+        self,
+        key: str,
+        owner: Object,
+        chosen: Sequence[Object],
+        reason: str,
+        *,
+        whatever_they_do: bool = False,
     ) -> None:
         """Delete pods concurrently.
 
@@ -218,6 +225,7 @@ class PodControl:
                     message = f"Error deleting: {error}"
                     self._controller.events.event(owner, "Warning", "FailedDelete", message)
                 raise
+            log_deletion("pods", meta.key(pod), f"{self._controller.name} {key}: {reason}")
             message = f"Deleted pod: {metadata['name']}"
             self._controller.events.event(owner, "Normal", "SuccessfulDelete", message)
 

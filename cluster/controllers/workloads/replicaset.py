@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import logging
 from collections.abc import Sequence
 from typing import ClassVar
 
@@ -12,6 +13,8 @@ from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads.pod_control import BURST, PodControl, pod_of, when_available
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
+
+log = logging.getLogger(__name__)
 
 
 class ReplicaSetController(Controller):
@@ -40,6 +43,8 @@ class ReplicaSetController(Controller):
         async with then_write_status(lambda error: self._write_status(owner, mine, error)):
             if ready_to_act and not pods.is_deleting(owner):
                 await self._manage(key, owner, active)
+            else:
+                log.debug("not scaling %s: it is terminating, or the cache lacks its writes", key)
         return when_available(owner, active, self.clock.wall())
 
     async def _claim(self, owner: Object) -> list[Object]:
@@ -50,13 +55,15 @@ class ReplicaSetController(Controller):
         missing = int(owner["spec"].get("replicas", 1)) - len(active)
         if missing > 0:
             prefix = f"{owner['metadata']['name']}-"
+            log.info("creating pods for %s %s: it lacks %d replicas", self.name, key, missing)
             names = self._control.names(prefix, min(missing, BURST))
             await self._control.create(key, owner, [pod_of(owner, name) for name in names])
         elif missing < 0:
             related, now_s = self._related(owner), self.clock.wall()
             count, min_ready_s = min(-missing, BURST), pods.min_ready_s(owner)
             chosen = pods.to_delete(active, related, count, now_s, min_ready_s)
-            await self._control.delete(key, owner, chosen)
+            reason = f"it has {len(active)} pods for {len(active) + missing} replicas"
+            await self._control.delete(key, owner, chosen, reason)
 
     def _related(self, owner: Object) -> list[Object]:
         """Return the active pods of all ReplicaSets with the same owner, usually a Deployment."""

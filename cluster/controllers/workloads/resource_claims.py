@@ -191,7 +191,7 @@ class ResourceClaimController(Controller):
         pod = self.informers.of("pods").get(f"{meta.namespace(claim)}/{owner['name']}")
         if pod is None or pod["metadata"]["uid"] != owner["uid"] or not _will_not_run(pod):
             return
-        await remove(self.client, CLAIMS, claim)
+        await remove(self.client, CLAIMS, claim, "its pod will not run again")
 
 
 def claim_of(pod: Object, name: str, template: Object) -> Object:

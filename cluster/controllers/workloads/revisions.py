@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from cluster.client import Client
+from cluster.controllers.removal import log_deletion
 from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads.deployment_facts import comparable_template
 from cluster.machinery import meta
@@ -128,6 +129,8 @@ class History:
             except ApiError as error:
                 if error.code != 404:
                     raise
+            else:
+                log_deletion(RESOURCE, meta.key(revision), "it exceeds revisionHistoryLimit")
 
 
 def _revision(owner: Object, data: Object, number: int, digest: str) -> Object:

@@ -130,7 +130,8 @@ class StatefulSetController(Controller):
         if plan.may_scale_down:
             for ordinal, pod in leaving.items():
                 await self._retain(owner, ordinal, pod)
-        await self._control.delete(key, owner, plan.delete)
+        reason = "the pod is outside its ordinals, has finished, or has an old revision"
+        await self._control.delete(key, owner, plan.delete, reason)
 
     def _pod(self, owner: Object, ordinal: int, current: Object, update: Object) -> Object:
         kept = int((owner.get("status") or {}).get("currentReplicas") or 0)

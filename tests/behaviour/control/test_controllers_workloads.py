@@ -53,6 +53,32 @@ def test_a_deployment_rolls_out_over_and_back(control_plane, make):
     control_plane(test)
 
 
+def test_the_log_says_why_each_pod_and_replica_set_was_deleted(control_plane, make, caplog):
+    def deletions(reason):
+        return [text for text in caplog.messages if text.startswith("deleted") and reason in text]
+
+    async def test(plane):
+        await plane.manager()
+        await plane.run_pods()
+        await plane.client.create("deployments.apps", make.deployment(minReadySeconds=0))
+        await plane.until(settled(plane))
+        await patch(plane, {"spec": {"replicas": 2}})
+        await plane.until(settled(plane))
+        await plane.client.delete("deployments.apps", "web", "default")
+
+        async def are_collected():
+            return len(deletions("its owners are gone or terminating: ReplicaSet web-")) >= 2
+
+        await plane.until(are_collected)
+
+    caplog.set_level("INFO", "cluster.controllers")
+    control_plane(test)
+    assert "from 3 to 2: its Deployment has 2 replicas" in caplog.text
+    assert len(deletions("it has 3 pods for 2 replicas")) == 1
+    [collected] = deletions("Deployment web")
+    assert collected.startswith("deleted replicasets.apps default/web-")
+
+
 def test_a_bad_template_stops_the_rollout_and_keeps_the_old_pods(control_plane, make):
     async def test(plane):
         await plane.manager()
