@@ -37,7 +37,10 @@ class Catalog:
     def remove(self, resource: str, obj: Object) -> None:
         key = meta.key(obj)
         self._objects.get(resource, {}).pop(key, None)
-        self._by_namespace.get((resource, meta.namespace(obj)), {}).pop(key, None)
+        place = resource, meta.namespace(obj)
+        self._by_namespace.get(place, {}).pop(key, None)
+        if not self._by_namespace.get(place):  # Otherwise each deleted namespace leaves an entry.
+            self._by_namespace.pop(place, None)
         if resource == ATTACHMENTS and (node := obj["spec"]["nodeName"]) in self.attachments:
             self.attachments[node].pop(key, None)
             if not self.attachments[node]:
