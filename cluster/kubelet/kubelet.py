@@ -146,7 +146,8 @@ class Kubelet:
             images = self._own_images
             self._parts.append(node_store.share(images, config, seams))
             if config["shares_images"]:
-                self._server.images = PeerServer(images.store, images.transfers).handle
+                peers = PeerServer(images.store, images.transfers, seams.clock)
+                self._server.images = peers.handle
         self._server.log_folder = os.path.join(data_dir, "logs")
         self._server.tells_services = config["log_query"]
         self._server.pages.update(stats.pages)

@@ -132,7 +132,7 @@ class Puller:
             offers: list[Offer] = []
             if self.peers is not None:
                 offers = await (
-                    self.peers.offers(transfer) if registries else self.peers.search(name)
+                    self.peers.offers(transfer) if registries else self.peers.search(transfer)
                 )
             transfer.phase = Phase.DOWNLOADING
             download = Download(self._store, transfer, own_blobs, offers, registries)

@@ -7,7 +7,6 @@ from typing import Protocol
 
 from cluster.engine.images.registry import RepositoryClient
 from cluster.engine.images.transfers import Phase, Transfer
-from cluster.machinery.image_names import Reference
 
 
 @dataclass(frozen=True)
@@ -30,7 +29,7 @@ class PeerFinder(Protocol):
         """Ask for an image by digest, and wait while another node is downloading the image."""
         ...
 
-    async def search(self, name: Reference) -> list[Offer]:
+    async def search(self, transfer: Transfer) -> list[Offer]:
         """Ask all nodes, if necessary, for an image that no registry has."""
         ...
 

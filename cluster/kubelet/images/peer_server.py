@@ -1,9 +1,11 @@
 """The kubelet's routes below `/images/v2/REPOSITORY/`, which share the host's blobs.
 
     GET offers/DIGEST                 the repository's blobs, and this node's transfer of the image
+    GET children/DIGEST?node=NAME          a request to fetch the image from this node: see `tree`
     GET manifests/DIGEST, blobs/DIGEST     as in a registry
     PUT blobs/DIGEST?offset=N&size=N  a piece of a blob, from a host that has no node
 
+Asking for a parent is a GET, because nodes may only read images, and repeating it changes nothing.
 A peer asks only after the registry has accepted its pod's credentials for the repository.
 """
 
@@ -13,23 +15,29 @@ import asyncio
 import json
 import re
 from collections.abc import AsyncIterator
+from dataclasses import asdict
 
+from actors.seams import Clock
 from cluster.client.reviews import identity
 from cluster.engine.images.documents import BadImage, Descriptor
 from cluster.engine.images.store import ImageStore
 from cluster.engine.images.transfers import Transfers
 from cluster.kubelet.images.peers import PREFIX
+from cluster.kubelet.images.tree import Adoption, Children
 from cluster.kubelet.serving.http_server import Request, Response, once
 from cluster.machinery.image_names import Reference, parse
 
 USER = "system:images"
-_ROUTE = re.compile(rf"{PREFIX}/v2/(.+)/(offers|manifests|blobs)/(sha256:[0-9a-f]{{64}})")
+_ROUTE = re.compile(rf"{PREFIX}/v2/(.+)/(offers|children|manifests|blobs)/(sha256:[0-9a-f]{{64}})")
 _CHUNK_BYTES = 1 << 20
 
 
 class PeerServer:
-    def __init__(self, store: ImageStore, transfers: Transfers) -> None:
-        self._store, self._transfers = store, transfers
+    def __init__(self, store: ImageStore, transfers: Transfers, clock: Clock) -> None:
+        self._store = store
+        self._transfers = transfers
+        self._clock = clock
+        self._children = Children()
 
     async def handle(self, request: Request) -> Response:
         if (route := _ROUTE.fullmatch(request.path)) is None:
@@ -42,6 +50,9 @@ class PeerServer:
             # The permission to read through the API server's proxy must not reveal private images.
             if request.method != "GET" or identity(request.peer or {})[0] != USER:
                 return _respond(403, "only nodes may read images")
+            if kind == "children":
+                adoption = await self._adopt(name, request.query["node"])
+                return _respond(200, json.dumps(asdict(adoption)))
             return await (self._offer(name) if kind == "offers" else self._send(request, name))
         except (ValueError, KeyError, BadImage) as error:
             return _respond(400, f"invalid request: {error}")
@@ -54,6 +65,12 @@ class PeerServer:
         state = transfer and (transfer.phase, transfer.total_bytes, transfer.done_bytes)
         blobs = await asyncio.to_thread(self._store.blobs_of, name.name)
         return _respond(200, json.dumps({"blobs": sorted(blobs), "transfer": state}))
+
+    async def _adopt(self, name: Reference, node: str) -> Adoption:
+        is_fetching = self._transfers.find(name) is not None
+        if is_fetching or name.digest in await asyncio.to_thread(self._store.blobs_of, name.name):
+            return self._children.adopt(name.digest, node, self._clock.now())
+        return Adoption(False)
 
     async def _send(self, request: Request, name: Reference) -> Response:
         if name.digest not in await asyncio.to_thread(self._store.blobs_of, name.name):

@@ -7,6 +7,7 @@ import json
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from actors.seams import Seams
 from cluster.client import Client, ClientError
@@ -15,6 +16,7 @@ from cluster.engine.images.registry import RepositoryClient
 from cluster.engine.images.settings import Endpoint
 from cluster.engine.images.sharing import Offer
 from cluster.engine.images.transfers import Phase, Transfer
+from cluster.kubelet.images.tree import Adoption
 from cluster.machinery import meta
 from cluster.machinery.image_names import Reference
 from cluster.machinery.meta import Object
@@ -22,6 +24,7 @@ from cluster.machinery.status import ApiError
 
 log = logging.getLogger(__name__)
 
+T = TypeVar("T")
 PREFIX = "/images"
 _AT_ONCE = 16
 """The nodes that are asked together. A pull asks no others, because it has the registry."""
@@ -29,6 +32,10 @@ _RESPONSE_S, _POLL_S = 5.0, 0.5
 _STALLED_S = 30.0
 """Stop waiting for a peer's download after this long without progress."""
 _RESPONSE_BYTES_MAX = 4 << 20
+_PARENT_REQUESTS_MAX = 32
+_PARENTS_MAX = 3
+"""How many parents a pull tries, before it takes the image from any source."""
+_FAILURES = (http.RequestFailed, TimeoutError, ValueError, LookupError, TypeError)
 
 
 async def ready_nodes(client: Client) -> list[Object]:
@@ -47,31 +54,73 @@ class Peers:
 
     async def offers(self, transfer: Transfer) -> list[Offer]:
         """Ask for an image by digest, and wait while another node is downloading the image."""
-        nodes, clock = (await self._nodes(transfer.name))[:_AT_ONCE], self._seams.clock
-        deadline_s = clock.now() + _STALLED_S
-        while True:
-            offers = await self._ask_all(nodes, transfer.name)
-            ahead = [each.transfer for each in offers if each.goes_before(self._node_name)]
-            is_offered = any(transfer.name.digest in each.blobs for each in offers)
-            if is_offered or not ahead or clock.now() > deadline_s:
-                return offers
-            transfer.phase = Phase.WAITING
-            for other in filter(None, ahead):
-                if other.done_bytes > transfer.done_bytes:
-                    transfer.done_bytes, transfer.total_bytes = other.done_bytes, other.total_bytes
-                    deadline_s = clock.now() + _STALLED_S
-            responsive = {each.node for each in offers}
-            nodes = [node for node in nodes if meta.name(node) in responsive]
-            await clock.sleep(_POLL_S)
+        nodes = await self._nodes(transfer.name)
+        offers = await self._ask_all(nodes[:_AT_ONCE], transfer.name)
+        return await self._with_parent(transfer, offers, nodes)
 
-    async def search(self, name: Reference) -> list[Offer]:
+    async def search(self, transfer: Transfer) -> list[Offer]:
         """Ask all nodes, if necessary, for an image that no registry has."""
-        nodes = await self._nodes(name)
+        nodes = await self._nodes(transfer.name)
         for start in range(0, len(nodes), _AT_ONCE):
-            offers = await self._ask_all(nodes[start : start + _AT_ONCE], name)
-            if any(name.digest in each.blobs for each in offers):
-                return offers
+            offers = await self._ask_all(nodes[start : start + _AT_ONCE], transfer.name)
+            if any(transfer.name.digest in each.blobs for each in offers):
+                return await self._with_parent(transfer, offers, nodes)
         return []
+
+    async def _with_parent(
+        self, transfer: Transfer, offers: list[Offer], nodes: Sequence[Object]
+    ) -> list[Offer]:
+        """Join the image's tree, and put the parent's offer first once the parent has the image."""
+        by_name = {meta.name(node): node for node in nodes}
+        for _ in range(_PARENTS_MAX):
+            holders = [each.node for each in offers if transfer.name.digest in each.blobs]
+            ahead = [each.node for each in offers if each.goes_before(self._node_name)]
+            parent = await self._find_parent(transfer.name, holders or ahead, by_name)
+            if parent is None:
+                break
+            if offer := await self._wait_for(parent, transfer):
+                return [offer, *(each for each in offers if each.node != offer.node)]
+            # Other nodes may have got the image during the wait.
+            del by_name[meta.name(parent)]
+            transfer.phase = Phase.ASKING
+            others = [by_name[each.node] for each in offers if each.node in by_name]
+            offers = await self._ask_all(others, transfer.name)
+        return offers
+
+    async def _find_parent(
+        self, name: Reference, entries: Sequence[str], nodes: Mapping[str, Object]
+    ) -> Object | None:
+        """Descend from one of the `entries` to a node that accepts another child."""
+        candidates = [*entries]
+        asked: set[str] = set()
+        while candidates and len(asked) < _PARENT_REQUESTS_MAX:
+            candidate = candidates.pop(0)
+            if candidate in asked or candidate not in nodes:
+                continue
+            asked.add(candidate)
+            adoption = await self._ask_to_adopt(nodes[candidate], name)
+            if adoption.is_accepted:
+                return nodes[candidate]
+            candidates[:0] = self._shuffled(adoption.children)
+        return None
+
+    async def _wait_for(self, parent: Object, transfer: Transfer) -> Offer | None:
+        """Return the parent's offer once it has the image, or None if it fails or stalls."""
+        clock = self._seams.clock
+        deadline_s = clock.now() + _STALLED_S
+        while offer := await self._ask(parent, transfer.name):
+            if transfer.name.digest in offer.blobs:
+                return offer
+            if offer.transfer is None or clock.now() > deadline_s:
+                return None
+            transfer.phase = Phase.WAITING
+            # A waiting parent repeats its own parent's progress, and then starts again from zero.
+            if offer.transfer.done_bytes != transfer.done_bytes:
+                transfer.done_bytes = offer.transfer.done_bytes
+                transfer.total_bytes = offer.transfer.total_bytes
+                deadline_s = clock.now() + _STALLED_S
+            await clock.sleep(_POLL_S)
+        return None
 
     async def _nodes(self, name: Reference) -> list[Object]:
         """Return the other nodes, first those whose status lists the image."""
@@ -91,25 +140,42 @@ class Peers:
 
     async def _ask_all(self, nodes: Sequence[Object], name: Reference) -> list[Offer]:
         responses = await asyncio.gather(*(self._ask(node, name) for node in nodes))
-        # A random order spreads the downloads over the nodes that have the image.
-        return sorted(filter(None, responses), key=lambda _: self._seams.randomness.random())
+        return self._shuffled([*filter(None, responses)])
+
+    def _shuffled(self, items: Sequence[T]) -> list[T]:
+        """Return the items in a random order, which spreads the requests over the nodes."""
+        return sorted(items, key=lambda _: self._seams.randomness.random())
+
+    async def _request(self, node: Object, target: str) -> tuple[int, bytes]:
+        async with (
+            asyncio.timeout(_RESPONSE_S),
+            http.request(self._seams.network, self._endpoint(node), target, {}) as response,
+        ):
+            return response.status, await response.body(_RESPONSE_BYTES_MAX)
+
+    async def _ask_to_adopt(self, node: Object, name: Reference) -> Adoption:
+        target = f"{PREFIX}/v2/{name.name}/children/{name.digest}?node={self._node_name}"
+        try:
+            status, body = await self._request(node, target)
+            if status == 404:  # Release 0.4 has no such route, and serves any number of nodes.
+                return Adoption(True)
+            return Adoption(**json.loads(body))
+        except _FAILURES as error:
+            log.info("failed to ask node %s for image %s: %r", meta.name(node), name, error)
+            return Adoption(False)
 
     async def _ask(self, node: Object, name: Reference) -> Offer | None:
         try:
-            endpoint = self._endpoint(node)
             target = f"{PREFIX}/v2/{name.name}/offers/{name.digest}"
-            async with (
-                asyncio.timeout(_RESPONSE_S),
-                http.request(self._seams.network, endpoint, target, {}) as response,
-            ):
-                offer = json.loads(await response.body(_RESPONSE_BYTES_MAX))
+            _, body = await self._request(node, target)
+            offer = json.loads(body)
             transfer = None
             if state := offer["transfer"]:
                 transfer = Transfer(name, Phase(state[0]), int(state[1]), int(state[2]))
             at_peer = replace(name, repository=name.name)
-            client = RepositoryClient(self._seams, endpoint, at_peer, None, retries=0)
+            client = RepositoryClient(self._seams, self._endpoint(node), at_peer, None, retries=0)
             return Offer(meta.name(node), client, frozenset(offer["blobs"]), transfer)
-        except (http.RequestFailed, TimeoutError, ValueError, LookupError, TypeError) as error:
+        except _FAILURES as error:
             log.info("failed to ask node %s for image %s: %r", meta.name(node), name, error)
             return None
 
