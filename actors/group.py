@@ -13,15 +13,16 @@ from actors.component import ActorSpec, Component, ComponentSpec, Health, call, 
 from actors.errors import ComponentFailed, reason_of
 from actors.failures import Failures
 from actors.injection import Evidence, Injection, inject
-from actors.seams import Seams, system_seams
+from actors.seams import Hosts, Seams, system_seams
 
 
-def seams_for(spec: ActorSpec) -> Seams:
+def seams_for(spec: ActorSpec, hosts: Hosts) -> Seams:
     """Return the system's seams, with the network that the spec names."""
+    seams = replace(system_seams(), hosts=hosts)
     if not spec.network:
-        return system_seams()
+        return seams
     write_files(spec.files)  # The network may need the actor's certificates.
-    return replace(system_seams(), network=call(*spec.network))
+    return replace(seams, network=call(*spec.network))
 
 
 class ComponentGroup:

@@ -141,6 +141,21 @@ class _Proxy:
         return partial(self._call_method, name)
 
 
+class ActorHosts:
+    """The seam `Hosts` of a Ray actor or its child process. It imports Ray at the first call."""
+
+    def reserver(self, cluster: str, node: str) -> Any:
+        return in_actor("actors.hosts.ray_reservations:HostReservations", cluster, node)
+
+    def demand(self) -> Any:
+        return in_actor("actors.hosts.ray_reservations:Demand")
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("__"):  # `copy` and `pickle` look for optional methods.
+            raise AttributeError(name)
+        return getattr(in_actor("actors.hosts.ray_hosts:RayHosts"), name)
+
+
 _instance = cache(call)
 
 
@@ -156,7 +171,8 @@ class _Child:
             log_to_file(spec.log_file)
         collector.calm()
         Tasks().keep("memory release", collector.release_periodically)
-        self._group, self._usage = ComponentGroup(spec, seams_for(spec)), Usage()
+        self._group = ComponentGroup(spec, seams_for(spec, ActorHosts()))
+        self._usage = Usage()
         return await self._group.start()
 
     async def health(self) -> Health:

@@ -13,6 +13,7 @@ from typing import Any
 import ray
 from ray.core.generated import autoscaler_pb2, gcs_pb2
 
+from actors.control.messages import ActOnApplication
 from actors.errors import ActorError
 from actors.hosts.ray_calls import ask_apart
 from actors.hosts.ray_connection import namespace
@@ -20,17 +21,17 @@ from actors.injection import ray_daemons, ray_workers
 from actors.placement import Machine
 
 
-def serve(request: Mapping[str, Any]) -> Any:
-    operation, arguments = request["operation"], request["arguments"]
+def serve(request: ActOnApplication) -> Any:
+    operation, arguments = request.operation, request.arguments
     if operation == "resume":
         return _on_hosts(ray_workers.resume, {arguments[0]: arguments[1:]})
     if operation == "lost nodes":
         return [node["NodeID"] for node in ray.nodes() if not node["Alive"]]
-    application = _Application(request["job"], request["namespace"])
+    application = _Application(request.job, request.namespace)
     if operation == "list":
         return [*map(_describe, application.actors)]
-    actors = [a for a in application.actors if a.address.worker_id.hex() in request["workers"]]
-    if len(actors) < len(request["workers"]):
+    actors = [a for a in application.actors if a.address.worker_id.hex() in request.workers]
+    if len(actors) < len(request.workers):
         raise ActorError("a chosen actor has just exited")
     if operation == "obstacles":
         return application.obstacles(actors)

@@ -17,6 +17,9 @@ from ray.exceptions import RayError
 from actors.errors import HostUnavailable, JoinRefused
 from actors.hosts import ray_cluster
 from actors.placement import Machine
+from actors.seams.hosts import Survey
+
+SUPERVISOR = "supervisor"
 
 
 def namespace(cluster: str) -> str:
@@ -75,39 +78,49 @@ def _machine(node: Mapping[str, Any]) -> Machine:
     return Machine(address, labels.get("host", ""), node["NodeID"], resources, labels)
 
 
-def schedulable_machines() -> list[Machine]:
-    """Return the live hosts on which Ray starts tasks and actors."""
-    draining = drain_deadlines()
-    return [host for host in machines() if host.node_id not in draining]
-
-
-def reclaimed_hosts() -> set[str]:
-    """Return the pins of the hosts that have left for good: drained hosts and spot hosts."""
+def survey() -> Survey:
     from ray.core.generated import common_pb2
 
+    # A host that stops between the two calls must not appear as live and not draining.
+    deadlines = _drain_deadlines()
+    hosts = [(_machine(node), node) for node in ray.nodes()]
+    live = [host for host, node in hosts if node["Alive"]]
     causes = vars(common_pb2)["NodeDeathInfo"]
     drained = causes.AUTOSCALER_DRAIN_PREEMPTED, causes.AUTOSCALER_DRAIN_IDLE
-    hosts = [(_machine(node), node) for node in ray.nodes()]
     reclaimed = {host.pin for host, node in hosts if host.is_spot or node["DeathReason"] in drained}
-    return reclaimed - {host.pin for host, node in hosts if node["Alive"]}
+    # Older releases of Ray exit at once after SIGTERM, and lack this setting.
+    notice_s = getattr(ray._private.ray_constants, "RAY_GRACEFUL_SHUTDOWN_DRAIN_TIMEOUT_S", 0)
+    return Survey(live, deadlines, reclaimed - {host.pin for host in live}, float(notice_s))
 
 
-def drain_deadlines() -> dict[str, float]:
-    """Return the Unix time at which each draining host will be gone, by its node ID."""
+def schedulable_machines() -> list[Machine]:
+    """Return the live hosts on which Ray starts tasks and actors."""
+    return survey().schedulable
+
+
+def _drain_deadlines() -> dict[str, float]:
     deadlines_ms = ray._private.state.state.get_draining_nodes()
     return {node_id: at_ms / 1000 or math.inf for node_id, at_ms in deadlines_ms.items()}
-
-
-def sigterm_notice_s() -> float:
-    """Return how long `ray start --block` drains its host after SIGTERM."""
-    # Older releases of Ray exit at once, and lack this setting.
-    return float(getattr(ray._private.ray_constants, "RAY_GRACEFUL_SHUTDOWN_DRAIN_TIMEOUT_S", 0))
 
 
 def own_machine(found: Sequence[Machine]) -> Machine:
     """Return the host that this process runs on."""
     node_id = ray.get_runtime_context().get_node_id()
     return next(machine for machine in found if machine.node_id == node_id)
+
+
+def find_supervisor(cluster: str) -> Any:
+    """Return the handle of a cluster's supervisor, or None if Ray has no such actor."""
+    try:
+        return ray.get_actor(SUPERVISOR, namespace(cluster))
+    except ValueError:
+        return None
+
+
+def is_running(cluster: str) -> bool:
+    """Return whether a cluster of this name has a supervisor in the connected Ray cluster."""
+    names: Sequence[dict[str, str]] = ray.util.list_named_actors(all_namespaces=True)
+    return {"namespace": namespace(cluster), "name": SUPERVISOR} in names
 
 
 def summary(error: Exception) -> str:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import time
-from collections.abc import Sequence
 from typing import Any
 
 import ray
@@ -13,10 +11,16 @@ from ray.exceptions import RayError
 
 from actors.errors import HostUnavailable
 from actors.hosts import ray_cluster
-from actors.hosts.ray_calls import call_actor
-from actors.hosts.ray_connection import machines, namespace, summary
+from actors.hosts.ray_connection import (
+    SUPERVISOR,
+    find_supervisor,
+    is_running,
+    machines,
+    namespace,
+    summary,
+)
 from actors.hosts.ray_process import Place
-from actors.hosts.ray_supervisor import SUPERVISOR, Plan
+from actors.hosts.ray_supervisor import Plan
 from actors.placement import Machine
 
 
@@ -101,26 +105,13 @@ def end_namespace(cluster: str) -> None:
             end_actor(cluster, entry["name"])
 
 
-async def ask_supervisor(cluster: str, request: dict[str, Any]) -> Any:
-    """Send a control request to the supervisor from one of the cluster's actors.
-
-    Raises ActorError.
-    """
-    try:
-        handle = await asyncio.to_thread(ray.get_actor, SUPERVISOR, namespace(cluster))
-    except ValueError as error:
-        raise HostUnavailable(f"cluster {cluster} has no supervisor: {error}") from error
-    return await call_actor(handle.ask, request)
-
-
 def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | None:
     """Return the host and directory of a cluster's supervisor, or None if Ray has no such actor.
 
     Raises HostUnavailable if the supervisor does not respond.
     """
-    try:
-        handle = ray.get_actor(SUPERVISOR, namespace=namespace(cluster))
-    except ValueError:
+    handle = find_supervisor(cluster)
+    if handle is None:
         return None
     try:
         place, folder = ray.get(handle.place.remote(), timeout=timeout_s)
@@ -136,9 +127,3 @@ def has_actors(cluster: str, prefix: str) -> bool:
         entry["namespace"] == namespace(cluster) and entry["name"].startswith(prefix)
         for entry in ray.util.list_named_actors(all_namespaces=True)
     )
-
-
-def is_running(cluster: str) -> bool:
-    """Return whether a cluster of this name has a supervisor in the connected Ray cluster."""
-    names: Sequence[dict[str, str]] = ray.util.list_named_actors(all_namespaces=True)
-    return {"namespace": namespace(cluster), "name": SUPERVISOR} in names

@@ -99,7 +99,27 @@ class Owners:
             raise HostUnavailable("this cluster does not run on Ray")
         tasks = {each for each in identities if each.startswith(f"{_session()}/task/")}
         others = set(identities) - tasks
-        return await self._calls.run(lambda: _find_exited(others) | self._find_finished(tasks))
+
+        def find() -> set[str]:
+            running_jobs = self._find_running_jobs(others)
+            return _find_exited(others, running_jobs) | self._find_finished(tasks)
+
+        return await self._calls.run(find)
+
+    def _connect(self) -> TaskMonitor:
+        from actors.hosts.ray_task_states import TaskMonitor  # It imports gRPC.
+
+        self._monitor = self._monitor or TaskMonitor()
+        return self._monitor
+
+    def _find_running_jobs(self, identities: Collection[str]) -> set[str]:
+        prefix = f"{_session()}/job/"
+        job_ids = {each.removeprefix(prefix) for each in identities if each.startswith(prefix)}
+        try:
+            return self._connect().find_running_jobs(job_ids) if job_ids else set()
+        except _UNSUPPORTED:
+            # This lists every job that has ever run, so its cost grows with Ray's age.
+            return {job["JobID"] for job in ray._private.state.jobs() if not job["IsDead"]}
 
     def _find_finished(self, identities: set[str]) -> set[str]:
         try:
@@ -108,21 +128,17 @@ class Owners:
             return set()  # A handwritten annotation must not stop the checks of other owners.
 
     def _ask_workers(self, identities: set[str]) -> set[str]:
-        from actors.hosts.ray_task_states import Task, TaskMonitor  # It imports gRPC.
+        from actors.hosts.ray_task_states import Task  # It imports gRPC.
 
         tasks = {}
         for identity in identities:
             *_, worker_id, number = identity.split("/")
             tasks[identity] = Task(worker_id, int(number))
-        self._monitor = self._monitor or TaskMonitor()
-        finished = self._monitor.find_finished(tasks.values())
+        finished = self._connect().find_finished(tasks.values())
         return {identity for identity, task in tasks.items() if task in finished}
 
 
-def _find_exited(identities: Collection[str]) -> set[str]:
-    jobs = ray._private.state.jobs() if any("/job/" in each for each in identities) else []
-    running_jobs = {job["JobID"] for job in jobs if not job["IsDead"]}
-
+def _find_exited(identities: Collection[str], running_jobs: Collection[str]) -> set[str]:
     def has_exited(session: str, kind: str, owner_id: str, restarts: str = "") -> bool:
         if session != _session():
             return True

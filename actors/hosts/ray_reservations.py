@@ -3,28 +3,35 @@
 A reservation is a detached placement group with one bundle, so it outlives the process that made
 it. Each group's name starts with the names of the cluster and the node, so that a restarted
 kubelet, `raykube stop` and `raykube down` can find it. Amounts use Ray's resource names and units.
+
+Ray never forgets a removed group, and can list only all of them. The names of the current groups
+are therefore also kept in Ray's key-value store, which has the same lifetime as the groups.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 import secrets
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, TypeVar
 
 import ray
 from ray.exceptions import RayError
+from ray.experimental import internal_kv
 from ray.util.placement_group import PlacementGroup
 from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from actors.errors import HostUnavailable
 from actors.hosts import ray_cluster
+from actors.seams.hosts import Bundle, Shape
 
 T = TypeVar("T")
-Bundle = Mapping[str, float]
-Shape = tuple[Bundle, Mapping[str, str]]
-"""A bundle, and the labels that its host must have."""
 
+_INDEX = b"raykube-reservations"
+"""The namespace of the groups' names in Ray's key-value store."""
+_GROUP_RESOURCE = re.compile(r"bundle_group_([0-9a-f]+)")
+"""Ray adds a resource of this name to the hosts of each placed group."""
 _NODE_ID = "ray.io/node-id"
 _PLACE_S = 2
 """How long Ray may take to place a group before the host counts as full."""
@@ -65,10 +72,7 @@ class RayCalls:
 
 
 class HostReservations:
-    """The reservations of one node, on the host of the calling Ray actor.
-
-    Every method raises HostUnavailable if Ray does not respond.
-    """
+    """The `Reserver` of one node, on the host of the calling Ray actor."""
 
     def __init__(self, cluster: str, node: str) -> None:
         self._prefix = _prefix(cluster, node)
@@ -76,6 +80,7 @@ class HostReservations:
         self._address = str(ray.util.get_node_ip_address())
         self._calls = RayCalls()
         self._worker_anchor: object = None
+        self._has_adopted = False
 
     async def host_id(self) -> str:
         return self._node_id
@@ -85,16 +90,16 @@ class HostReservations:
         return dict(next(node for node in nodes if node["NodeID"] == self._node_id)["Resources"])
 
     async def available(self) -> Bundle | None:
-        """Return the host's free Ray resources, or None if Ray does not report them."""
         return (await self._calls.run(available_by_host)).get(self._node_id)
 
     async def groups(self) -> dict[str, Bundle]:
-        """Return this node's placement groups by ID, and remove any that have no bundle on this
-        host.
-        """
         return await self._calls.run(self._groups)
 
     def _groups(self) -> dict[str, Bundle]:
+        if not self._has_adopted:
+            # Without a report for this host, the groups of all hosts are looked up.
+            _adopt(self._prefix, available_by_host().get(self._node_id) or ray.cluster_resources())
+            self._has_adopted = True
         placed: dict[str, Bundle] = {}
         for group, entry in _named(self._prefix):
             if entry["state"] == "CREATED" and entry["bundles_to_node_id"][0] == self._node_id:
@@ -104,24 +109,23 @@ class HostReservations:
         return placed
 
     async def reserve(self, bundle: Bundle) -> str | None:
-        """Reserve resources and return the placement group's ID, or None if they are not
-        available.
-        """
         return await self._calls.run(lambda: self._reserve(bundle))
 
     def _reserve(self, bundle: Bundle) -> str | None:
         # The label keeps Ray from moving the group to a restarted raylet, where it could get
         # another GPU. Autoscaler v1 ignores labels: the address keeps it from adding hosts.
         pin = ray_cluster.placement(f"address={self._address}")["resources"]
+        name = self._prefix + secrets.token_hex(8)
+        _index(name)  # First, so that a crash cannot leave a group that is never found.
         group = ray.util.placement_group(
             [{**bundle, **pin}],
-            name=self._prefix + secrets.token_hex(8),
+            name=name,
             lifetime="detached",
             bundle_label_selector=[{_NODE_ID: self._node_id}],
         )
         if group.wait(_PLACE_S):
             return str(group.id.hex())
-        ray.util.remove_placement_group(group)
+        _remove(group.id.hex())
         return None
 
     async def release(self, group: str) -> None:
@@ -225,8 +229,10 @@ def release_all(cluster: str, node: str = "") -> None:
 
     Raises HostUnavailable.
     """
+    prefix = _prefix(cluster, node)
     try:
-        for group, _ in _named(_prefix(cluster, node)):
+        _adopt(prefix, ray.cluster_resources())
+        for group, _ in _named(prefix):
             _remove(group)
     except RayError as error:
         raise HostUnavailable(f"failed to release reservations of {cluster}: {error}") from error
@@ -236,10 +242,28 @@ def _prefix(cluster: str, node: str) -> str:
     return f"raykube/{cluster}/{node}/" if node else f"raykube/{cluster}/"
 
 
+def _index(name: str) -> None:
+    internal_kv._internal_kv_put(name, b"", namespace=_INDEX)
+
+
+def _adopt(prefix: str, resources: Iterable[str]) -> None:
+    """Index the placed groups of release 0.4 and earlier, which kept no index."""
+    for resource in resources:
+        if match := _GROUP_RESOURCE.fullmatch(resource):
+            name = ray.util.placement_group_table(group_handle(match[1])).get("name", "")
+            if name.startswith(prefix):
+                _index(name)
+
+
 def _named(prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
-    for group, entry in ray.util.placement_group_table().items():
-        if entry["name"].startswith(prefix) and entry["state"] != "REMOVED":
-            yield group, entry
+    """Yield the ID and the state of each group, and drop the names of groups that are gone."""
+    for name in internal_kv._internal_kv_list(prefix, namespace=_INDEX):
+        try:
+            group = ray.util.get_placement_group(name.decode())
+        except ValueError:
+            internal_kv._internal_kv_del(name, namespace=_INDEX)
+        else:
+            yield group.id.hex(), ray.util.placement_group_table(group)
 
 
 def group_handle(group: str) -> PlacementGroup:
@@ -252,4 +276,8 @@ def _host_of(group: PlacementGroup) -> str:
 
 
 def _remove(group: str) -> None:
-    ray.util.remove_placement_group(group_handle(group))
+    handle = group_handle(group)
+    name = ray.util.placement_group_table(handle).get("name")
+    ray.util.remove_placement_group(handle)
+    if name:
+        internal_kv._internal_kv_del(name, namespace=_INDEX)

@@ -12,7 +12,8 @@ from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from actors.errors import ActorError, HostUnavailable
 from actors.hosts import ray_owners
-from actors.hosts.ray_reservations import Bundle, available_by_host, group_handle
+from actors.hosts.ray_reservations import available_by_host, group_handle
+from actors.seams.hosts import Bundle
 
 
 @dataclass(frozen=True)

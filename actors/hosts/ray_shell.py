@@ -14,7 +14,7 @@ from actors import certificates, collector
 from actors.component import ActorSpec, Health
 from actors.group import ComponentGroup, seams_for, write_files
 from actors.hosts import priority, ray_lean, ray_process
-from actors.hosts.child import ChildGroup
+from actors.hosts.child import ActorHosts, ChildGroup
 from actors.hosts.helper_programs import prepare_process
 from actors.hosts.local_probes import ProbeServer
 from actors.injection import inject
@@ -71,7 +71,10 @@ class ActorShell:
         spec = self._spec
         if spec.kind == "node":
             await asyncio.to_thread(ray_process.export_memory_settings)
-        self._group = ChildGroup(spec) if spec.launcher else ComponentGroup(spec, seams_for(spec))
+        if spec.launcher:
+            self._group = ChildGroup(spec)
+        else:
+            self._group = ComponentGroup(spec, seams_for(spec, ActorHosts()))
         facts = await self._group.start()
         await self._probes.start()
         # A later supervisor may have newer certificates than this process has loaded.

@@ -18,15 +18,15 @@ from ray.exceptions import RayError
 
 from actors import added, component, control, discovery, files, overrides, replica
 from actors.component import ActorSpec
+from actors.control import messages, server
 from actors.errors import ActorError, HostUnavailable
 from actors.fencing import Fence, Term, Verdict
 from actors.hosts import priority, ray_application, ray_head, ray_memory, ray_process, ray_takeover
 from actors.hosts.helper_programs import prepare_process
 from actors.hosts.ray_actors import RayHost, killed_for_memory
 from actors.hosts.ray_calls import ask
-from actors.hosts.ray_connection import namespace
+from actors.hosts.ray_connection import SUPERVISOR, namespace
 from actors.hosts.ray_process import Place
-from actors.injection import Injection
 from actors.log_file import log_to_file
 from actors.placement import Machine
 from actors.process_metrics import Usage
@@ -37,9 +37,6 @@ from actors.tasks import Tasks
 
 log = logging.getLogger(__name__)
 
-SUPERVISOR = "supervisor"
-_CHANGES = ("configure", "add", "update", "replace", "remove")
-"""The requests that change a cluster's set of actors or their settings."""
 _FENCED_S = 20.0
 _REVIEW_S = 2.0
 _SUPERVISOR_DELAY_S = 0.2
@@ -107,7 +104,7 @@ class SupervisorShell:
 
     async def _run(self) -> None:
         files.share_lock(Path(self._plan.folder, control.LOCK))  # until this process exits
-        self._server = await control.serve(self._plan.folder, self._serve)
+        self._server = await server.serve(self._plan.folder, self._serve)
         if self._fence is not None:
             self._fence.start()
             self._tasks.run("step down", self._step_down(self._fence))
@@ -144,7 +141,7 @@ class SupervisorShell:
             log.warning("exiting: Ray has declared this host lost")
             os._exit(1)
         log.warning("stopping all components: a supervisor in another Ray cluster has taken over")
-        await self._serve({"verb": "stop"})
+        await self._stop()
 
     def _repair(self, spec: ActorSpec, reason: str) -> None:
         if self._may_act and not self._is_stopping:
@@ -180,11 +177,7 @@ class SupervisorShell:
 
     async def ask(self, request: dict[str, Any]) -> Any:
         """Serve a control request from another host of the Ray cluster."""
-        if request.get("verb") == "replica":
-            folder, names = self._plan.folder, request["names"]
-            has_changed = replica.version(folder, names) != request["known"]
-            return replica.read(folder, names) if has_changed else None, self._status()
-        return await self._serve(request)
+        return await self._serve(messages.decode(request))
 
     async def _check_fence(self) -> None:
         if self._fence is not None:
@@ -195,77 +188,74 @@ class SupervisorShell:
                 text = "Ray's head has not confirmed the supervisor's host: nothing was changed"
                 raise HostUnavailable(text) from None
 
-    async def _serve(self, request: dict[str, Any]) -> Any:
-        if request.get("verb") in _CHANGES:
-            await self._check_fence()
-            return await self._change(request)
-        match request.get("verb"):
-            case "status":
+    async def _serve(self, request: messages.Request[Any]) -> Any:
+        match request:
+            case messages.Change():
+                await self._check_fence()
+                return await self._change(request)
+            case messages.GetStatus():
                 return self._status()
-            case "picture":
+            case messages.GetStates():
                 return self._supervisor.picture()
-            case "kill":
-                hold_s = float(request.get("hold_s", 0.0))
-                return await self._supervisor.kill(str(request["name"]), hold_s=hold_s)
-            case "release":
-                return await self._supervisor.release(str(request["name"]))
-            case "restart":
-                hold_s = float(request.get("hold_s", 0.0))
-                return await self._supervisor.restart(str(request["name"]), hold_s=hold_s)
-            case "inject":
-                injection = Injection(
-                    str(request["fault"]), dict(request["settings"]), float(request["for_s"]),
-                    str(request.get("id", "")), bool(request.get("dry_run")),
-                    dict(request.get("about", {})),
-                )  # fmt: skip
-                return await self._supervisor.inject(str(request["name"]), injection)
-            case "call":
-                machine = Machine.pinned(self._supervisor.spec(str(request["name"])).host)
-                function, arguments = str(request["function"]), list(request["arguments"])
+            case messages.GetSpec(name):
+                return added.to_dict(self._supervisor.spec(name))
+            case messages.GetReplica(names, known):
+                folder = self._plan.folder
+                has_changed = replica.version(folder, names) != known
+                return replica.read(folder, names) if has_changed else None, self._status()
+            case messages.Kill(name, hold_s):
+                return await self._supervisor.kill(name, hold_s=hold_s)
+            case messages.Release(name):
+                return await self._supervisor.release(name)
+            case messages.Restart(name, hold_s):
+                return await self._supervisor.restart(name, hold_s=hold_s)
+            case messages.Inject(name):
+                return await self._supervisor.inject(name, request.injection())
+            case messages.CallOnHost(name, function, arguments):
+                machine = Machine.pinned(self._supervisor.spec(name).host)
                 return await asyncio.to_thread(ask, machine, function, *arguments)
-            case "application":
+            case messages.ActOnApplication():
                 return await asyncio.to_thread(ray_application.serve, request)
-            case "spec":
-                return added.to_dict(self._supervisor.spec(str(request["name"])))
-            case "stop":
-                self._is_stopping = True
-                await self._repairs.stop()
-                await self._supervisor.stop()
-                asyncio.get_running_loop().call_later(0.1, _end_this_actor)
-                return None
-            case verb:
-                raise ActorError(f"unknown request {verb!r}")
+            case messages.Stop():
+                return await self._stop()
+        raise ActorError(f"unknown request {request.verb!r}")
 
-    async def _change(self, request: dict[str, Any]) -> None:
-        match request["verb"]:
-            case "configure":
-                name, settings = str(request["name"]), dict(request["settings"])
-                overrides.add(self._plan.folder, name, settings)
+    async def _stop(self) -> None:
+        self._is_stopping = True
+        await self._repairs.stop()
+        await self._supervisor.stop()
+        asyncio.get_running_loop().call_later(0.1, _end_this_actor)
+
+    async def _change(self, request: messages.Change) -> None:
+        folder = self._plan.folder
+        match request:
+            case messages.Configure(name, settings):
+                log.info("changing the settings of %s: %s", name, ", ".join(settings))
+                overrides.add(folder, name, settings)
                 await self._supervisor.configure(name, settings)
-            case "add":
-                spec = added.from_dict(request["actor"])
+            case messages.Add(spec):
                 if spec.name not in self._supervisor.picture():
-                    added.keep(self._plan.folder, spec)
+                    log.info("adding %s on %s", spec.name, spec.host or "this host")
+                    added.keep(folder, spec)
                     self._supervisor.add(spec)
-            case "replace":
-                spec, settings = added.from_dict(request["actor"]), dict(request["settings"])
-                added.keep(self._plan.folder, spec)
-                overrides.add(self._plan.folder, spec.name, settings)
-                settings = overrides.read(self._plan.folder)[spec.name]
+            case messages.Replace(spec, settings):
+                log.info("replacing %s, which will run on %s", spec.name, spec.host or "this host")
+                added.keep(folder, spec)
+                overrides.add(folder, spec.name, settings)
+                settings = overrides.read(folder)[spec.name]
                 await self._supervisor.replace(with_settings(spec, settings))
-                self._addresses = discovery.addresses_for_hosts(self._plan.folder)
-            case "remove":
-                name = str(request["name"])
+                self._addresses = discovery.addresses_for_hosts(folder)
+            case messages.Remove(name, reason):
+                log.info("removing %s: %s", name, reason or "requested by a command")
                 await self._supervisor.remove(name)
                 if any(spec.name == name for spec in self._planned):
-                    added.keep(self._plan.folder, ActorSpec(name, added.REMOVED, ()))
+                    added.keep(folder, ActorSpec(name, added.REMOVED, ()))
                 else:
-                    added.drop(self._plan.folder, name)
-            case "update":
-                spec = added.from_dict(request["actor"])
-                settings = overrides.read(self._plan.folder).get(spec.name, {})
+                    added.drop(folder, name)
+            case messages.Update(spec):
+                settings = overrides.read(folder).get(spec.name, {})
                 self._supervisor.update(with_settings(spec, settings))
-                added.keep(self._plan.folder, spec)
+                added.keep(folder, spec)
 
 
 def _overridden(folder: str, planned: Sequence[ActorSpec]) -> tuple[ActorSpec, ...]:

@@ -1,4 +1,4 @@
-"""Finds out which task a Ray worker is running.
+"""Finds out which task a Ray worker is running, and whether a job's driver is alive.
 
 Ray's state API needs the dashboard, lags, and drops events under load. This module asks the worker
 itself, which responds even while its task holds the GIL. A worker runs one task at a time and
@@ -124,13 +124,29 @@ class TaskMonitor:
             if address is None or address.node_id.hex() not in live_hosts
         }
 
+    def find_running_jobs(self, job_ids: Collection[str]) -> set[str]:
+        """Return the jobs whose driver is alive. Raises HostUnavailable and NotImplementedError."""
+        # A driver's worker ID is its job's ID, padded with ones.
+        jobs = {job_id.ljust(2 * ray.WorkerID.size(), "f"): job_id for job_id in job_ids}
+        dead = self._find_dead({*jobs})
+        # A driver that the head does not know proves nothing: the rule above may have changed.
+        if not all(_look_up(self._head, driver).worker_address.worker_id for driver in dead):
+            raise NotImplementedError("Ray's head does not list the job's driver")
+        return {job_id for driver, job_id in jobs.items() if driver not in dead}
+
 
 def _connect_to_head() -> Any:
     return create_gcs_channel(ray.get_runtime_context().gcs_address)
 
 
 def _find_live_worker(head: Any, worker_id: str) -> Any:
-    """Return a worker's address, or None. A listing would include all workers that ever ran."""
+    """Return a worker's address, or None."""
+    worker = _look_up(head, worker_id)
+    return worker.worker_address if worker.is_alive else None
+
+
+def _look_up(head: Any, worker_id: str) -> Any:
+    """Return a worker's record, which may be empty. A listing would include all past workers."""
     request = vars(gcs_service_pb2)["GetWorkerInfoRequest"](worker_id=bytes.fromhex(worker_id))
     service = gcs_service_pb2_grpc.WorkerInfoGcsServiceStub(head)
     try:
@@ -139,8 +155,7 @@ def _find_live_worker(head: Any, worker_id: str) -> Any:
         raise _convert(error, "Ray's head does not respond") from error
     if response.status.code:
         raise HostUnavailable(f"failed to look up a Ray worker: {response.status.message}")
-    worker = response.worker_table_data
-    return worker.worker_address if worker.is_alive else None
+    return response.worker_table_data
 
 
 def _request_stats(channel: Any, worker_id: str, timeout_s: float) -> Any:

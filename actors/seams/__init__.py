@@ -1,4 +1,4 @@
-"""The seams: replaceable interfaces to the clock, randomness, the network and the disk.
+"""The seams: replaceable interfaces to the clock, randomness, the network, the disk and Ray.
 
 A component accesses these sources of nondeterminism only through the `Seams` that it is started
 with. The same faults can therefore be injected in simulated, local and distributed runs.
@@ -6,22 +6,24 @@ with. The same faults can therefore be injected in simulated, local and distribu
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from actors.seams.clock import Clock, SystemClock
 from actors.seams.disk import Disk, SystemDisk
+from actors.seams.hosts import Hosts, NoHosts
 from actors.seams.network import Network, SystemNetwork
 from actors.seams.randomness import Randomness, system_randomness
 
 
 @dataclass(frozen=True)
 class Seams:
-    """The clock, random generator, network and disk through which a component does all its I/O."""
+    """The interfaces through which a component does all its I/O."""
 
     clock: Clock
     randomness: Randomness
     network: Network
     disk: Disk
+    hosts: Hosts = field(default_factory=NoHosts)
 
     def on_host(self) -> Seams:
         """Return seams that connect as the host's own programs do, with its resolver and loopback.
@@ -36,4 +38,4 @@ def system_seams() -> Seams:
     return Seams(SystemClock(), system_randomness(), SystemNetwork(), SystemDisk())
 
 
-__all__ = ["Clock", "Disk", "Network", "Randomness", "Seams", "system_seams"]
+__all__ = ["Clock", "Disk", "Hosts", "Network", "Randomness", "Seams", "system_seams"]

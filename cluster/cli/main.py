@@ -348,6 +348,7 @@ def down(name: str, everything: bool, force: bool, quiet: bool) -> None:
 @cli.command(epilog=EXIT_CODES)
 @of_copy
 @OUTPUT
+@click.option("--all-nodes", is_flag=True, help="List healthy nodes even if there are many.")
 def status(**options: Any) -> None:
     """Show each component's location, readiness and leadership.
 

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import shutil
 import signal
 import subprocess
+import threading
 from pathlib import Path
+from typing import IO
 
 from actors import state_files
 from actors.component import Config, Health
@@ -16,12 +19,22 @@ from actors.seams import Seams
 from cluster.compose.node_options import LOCALHOST
 from cluster.engine.system import linux
 
+log = logging.getLogger(__name__)
+
+_LINE_BYTES_MAX = 1 << 16
 INSTALL = "install it: apt install docker-registry"
 
 
 def program() -> str | None:
     """Return the path of the registry executable, which Debian and upstream name differently."""
     return shutil.which("docker-registry") or shutil.which("registry")
+
+
+def _log_output(output: IO[bytes]) -> None:
+    """Copy the registry's output to the component's log, which is rotated."""
+    with output:
+        while line := output.readline(_LINE_BYTES_MAX):
+            log.warning("%s", line.decode(errors="replace").rstrip())
 
 
 class LocalRegistry:
@@ -45,16 +58,16 @@ class LocalRegistry:
             "http": {"addr": self.address},
         }
         state_files.write_disposable_json(directory / "config.json", settings)
-        with open(config["log"], "ab") as log:  # noqa: ASYNC230
-            self._process = subprocess.Popen(  # noqa: ASYNC220
-                [path, "serve", str(directory / "config.json")],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                # REGISTRY_* variables would override the settings; version 3 exports traces.
-                env={"PATH": os.defpath, "OTEL_TRACES_EXPORTER": "none"},
-                preexec_fn=lambda: linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL),
-            )
+        self._process = subprocess.Popen(  # noqa: ASYNC220
+            [path, "serve", str(directory / "config.json")],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            # REGISTRY_* variables would override the settings; version 3 exports traces.
+            env={"PATH": os.defpath, "OTEL_TRACES_EXPORTER": "none"},
+            preexec_fn=lambda: linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL),
+        )
+        threading.Thread(target=_log_output, args=[self._process.stdout], daemon=True).start()
 
     async def stop(self) -> None:
         if self._process is not None:

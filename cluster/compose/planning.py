@@ -108,5 +108,5 @@ def _host_services(builder: ActorSpecBuilder) -> Iterator[ActorSpec]:
         spec = actor(PUBLISHED_PORTS, "published_ports:PublishedPorts", config, files)
         yield translation.with_access(builder, spec)
     if port := cluster.local_registry:
-        settings = {"port": port, "directory": cluster.path("registry"), "log": log(REGISTRY)}
+        settings = {"port": port, "directory": cluster.path("registry")}
         yield actor(REGISTRY, "local_registry:LocalRegistry", settings)

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from actors import control, discovery, state_files
+from actors.control import messages
 from actors.injection import Evidence, Injection
 from cluster.lifecycle import child, requests
 from cluster.lifecycle.clients import programs
@@ -99,17 +100,13 @@ class Commands:
 
     def inject(self, injection: Injection) -> list[Evidence]:
         folder = str(self.directory)
-        request = {
-            "verb": "inject", "fault": injection.fault, "id": injection.id,
-            "settings": dict(injection.settings), "for_s": injection.for_s,
-        }  # fmt: skip
         components = discovery.read(folder).items()
         servers = [name for name, entry in components if entry["kind"] == "api-server"]
         if not servers:
             raise RuntimeError(f"API faults work only on the host of {self.name}'s supervisor")
         found: list[Evidence] = []
         for name in servers:
-            found += (control.call(folder, {**request, "name": name}) or {}).values()
+            found += (control.call(folder, messages.Inject.of(name, injection)) or {}).values()
         return found
 
 

@@ -174,7 +174,7 @@ class Kubelet:
         self._ray_labels: dict[str, str] = {}
         if not account:
             return None
-        ray = in_actor("actors.hosts.ray_reservations:HostReservations", account, self._name)
+        ray = self._seams.hosts.reserver(account, self._name)
         owners = in_actor("actors.hosts.ray_owners:Owners")
         self._ray_labels[loans.HOST_LABEL] = await ray.host_id()
         reservations = Reservations(
@@ -701,6 +701,8 @@ class Kubelet:
         detail = f"runtime {runtime}" if ready else "waiting for the API server"
         detail = ", ".join([*sorted(self._evictions.conditions), detail])
         facts: dict[str, Any] = {"pods": len(self._runners), "runtime": runtime}
+        if self._evictions.conditions:
+            facts["conditions"] = sorted(self._evictions.conditions)
         if self._network is not None and (findings := self._network.findings):
             facts["network_findings"] = findings
         return Health(ready, detail, facts)

@@ -16,6 +16,7 @@ from typing import Any
 
 from actors import added, certificates, control, state_files
 from actors.component import ActorSpec
+from actors.control import messages
 from cluster import pki
 from cluster.compose import ClusterSpec, per_host
 from cluster.compose.actor_spec_builder import FRONT_PROXY
@@ -90,7 +91,7 @@ def _renew(
     reissue = cache(partial(_reissue, cluster))  # Actors that share a file get the same content.
     with progress.step(f"Renewing the certificates of {len(due)} components"):
         specs = [
-            added.from_dict(control.call(cluster.folder, {"verb": "spec", "name": actor}))
+            added.from_dict(control.call(cluster.folder, messages.GetSpec(actor)))
             for actor in picture
         ]
         in_specs = {Path(stem).name for spec in specs for stem in certificates.of_actor(spec)}
@@ -101,8 +102,7 @@ def _renew(
             pems = certificates.of_actor(spec).values()
             expire_s = certificates.first_expiry_s(pems)
             if expire_s and (expire_s <= limit_s or certificates.valid_from_s(pems) > time.time()):
-                actor = added.to_dict(with_new_certificates(spec, reissue))
-                control.call(cluster.folder, {"verb": "update", "actor": actor})
+                control.call(cluster.folder, messages.Update(with_new_certificates(spec, reissue)))
     due += [name for name, entry in picture.items() if entry["kind"] in _READERS_OF_CLIENT_FILES]
     # A certificate that expires during a rolling restart would block it too.
     has_expired = bool(_due_components(picture, time.time() + WAIT_S))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from actors import control
+from actors.control import messages
 from cluster.lifecycle import status, supervisors
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
@@ -20,11 +21,11 @@ def kill(name: str, component: str, hold_s: float, *, power_off: bool = False) -
         if power_off:
             pid = power.cut(directory, component, hold_s).pid
         else:
-            pid = control.call(directory, {"verb": "kill", "name": component, "hold_s": hold_s})
+            pid = control.call(directory, messages.Kill(component, hold_s))
     return int(before.get(component, {}).get("pid") or pid)
 
 
 def release(name: str, component: str) -> None:
     """Start a component that is kept down."""
     with supervisors.reporting_errors(name):
-        control.call(clusters.load(name).folder, {"verb": "release", "name": component})
+        control.call(clusters.load(name).folder, messages.Release(component))

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from actors import control
+from actors.control import messages
 from actors.supervision import Phase
 from cluster.compose import ClusterSpec, per_host, store_access
 from cluster.compose.adding import EXPERIMENT_CONTROLLER
@@ -51,7 +52,7 @@ def restart_all(
     expired, because a restarted component cannot connect to peers that still use them.
     """
     with supervisors.reporting_errors(cluster.name):
-        picture = control.call(cluster.folder, {"verb": "picture"})
+        picture = control.call(cluster.folder, messages.GetStates())
     actors = [name for name in in_order(picture) if name in names]
     for actor in actors:
         with progress.step(f"Restarting {actor}"):
@@ -71,7 +72,7 @@ def _stop(cluster: ClusterSpec, actor: str, deadline: Deadline) -> None:
     entry = _wait_until(cluster, actor, deadline, lambda entry: entry["phase"] != Phase.STARTING)
     if pid := entry.get("pid"):
         with supervisors.reporting_errors(cluster.name):
-            control.call(cluster.folder, {"verb": "restart", "name": actor}, timeout_s=RESTART_S)
+            control.call(cluster.folder, messages.Restart(actor), timeout_s=RESTART_S)
         _wait_until(cluster, actor, deadline, lambda entry: entry["pid"] != pid)
 
 

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from actors import added, control
+from actors import control
+from actors.control import messages
 from cluster.compose import ClusterSpec
 from cluster.compose.adding import EXPERIMENT_CONTROLLER, experiment_controller
 from cluster.compose.node_options import Label, Taint
@@ -56,8 +57,8 @@ def apply(cluster: ClusterSpec, setup: Setup, deadline: Deadline, progress: Prog
     if setup.announce_registry:
         _announce_registry(cluster)
     if setup.chaos:
-        actor = added.to_dict(experiment_controller(cluster, allow_commands=False))
-        control.call(cluster.folder, {"verb": "add", "actor": actor})
+        actor = experiment_controller(cluster, allow_commands=False)
+        control.call(cluster.folder, messages.Add(actor))
         rolling_restart.wait_for(cluster, EXPERIMENT_CONTROLLER, deadline)
     if setup.simulated_nodes:
         count = max(0, setup.simulated_nodes - len(with_api(cluster, registration.simulated)))

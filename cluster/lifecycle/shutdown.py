@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from actors import control, discovery, placement, replica
+from actors.control import messages
 from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.hosts import ray_head
 from actors.placement import Machine
+from actors.seams.hosts import Survey
 from actors.state_files import DamagedFile
 from cluster.compose import ClusterSpec, copies
 from cluster.lifecycle import intents, startup, timeouts
@@ -33,6 +36,7 @@ STOP_S, FORCED_STOP_S = 180.0, 30.0
 """How long the supervisor may take to stop all actors. The remaining ones are killed."""
 ELSEWHERE_S, FORCED_ELSEWHERE_S = 600.0, 120.0
 """How long the cleanup on all other hosts may take."""
+_HOSTS_AT_ONCE = 16
 _COMPLETED_BY_A_RESTART = (Operation.UPGRADE, Operation.RENEW, Operation.REPLACE_SUPERVISOR)
 
 EndPods = Callable[[str, Sequence[str]], None]
@@ -100,7 +104,7 @@ def _end(
     # Without Ray's daemons, the supervisor never finishes its stop.
     timeout_s = FORCED_STOP_S if force or ray_head.lost_daemon(cluster.folder) else STOP_S
     with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
-        control.call(cluster.folder, {"verb": "stop"}, timeout_s=timeout_s)
+        control.call(cluster.folder, messages.Stop(), timeout_s=timeout_s)
     known = _hosts(cluster, progress)
     if (head := ray_head.find(cluster.folder)) is not None:
         ray_head.end(head)
@@ -189,35 +193,53 @@ def _end_elsewhere(
         return others  # The Ray cluster is gone, and all actors with it.
     try:
         ray_host.end_namespace(cluster.name)
-        live = ray_host.machines()
-        terminated = _terminated(cluster, others, live)
+        survey = ray_host.survey()
+        terminated = _terminated(cluster, others, survey)
         if skipped := {each.machine.address for each in others if each.machine.pin in terminated}:
             names = ", ".join(sorted(skipped))
             progress.warn(f"skipping {names} (gone or draining): any data there may be lost")
         others = [each for each in others if each.machine.pin not in terminated]
-        live = [host for host in live if host.pin not in terminated]
+        live = [host for host in survey.live if host.pin not in terminated]
         if not force and any(placement.find(each.machine, live) is None for each in others):
             # Keep the files, so that a retry works on every host.
             end_pods = host_cleanup.halt_pods
         if others and end_pods is host_cleanup.remove_cluster:
             _record_removal(cluster)
-        for each in came:
-            _end_on(cluster, each, live, host_cleanup.remove_nodes, force)
-        return [each for each in others if not _end_on(cluster, each, live, end_pods, force)]
+        _end_on_all(cluster, came, live, host_cleanup.remove_nodes, force)
+        return _end_on_all(cluster, others, live, end_pods, force)
     finally:
         ray_host.disconnect()
 
 
-def _terminated(
-    cluster: ClusterSpec, records: Sequence[HostRecord], live: Sequence[Machine]
-) -> set[str]:
+def _terminated(cluster: ClusterSpec, records: Sequence[HostRecord], survey: Survey) -> set[str]:
     """Return the pins of the hosts that are being terminated or have been."""
-    from actors.hosts import ray as ray_host
+    machines = [each.machine for each in records]
+    absent = {each.pin for each in machines if placement.find(each, survey.live) is None}
+    if not cluster.ray_autoscaling:
+        absent.intersection_update(survey.reclaimed)
+    return absent | {host.pin for host in survey.draining}
 
-    deadlines = ray_host.drain_deadlines()
-    draining = {host.pin for host in live if host.node_id in deadlines}
-    absent = {each.machine.pin for each in records if placement.find(each.machine, live) is None}
-    return draining | (absent if cluster.ray_autoscaling else absent & ray_host.reclaimed_hosts())
+
+def _end_on_all(
+    cluster: ClusterSpec,
+    records: Sequence[HostRecord],
+    live: Sequence[Machine],
+    end_pods: EndPods,
+    force: bool,
+) -> list[HostRecord]:
+    """Stop the cluster on several hosts at once, and return those that were unreachable."""
+    # The records of one host keep their order, because the last one may remove the directory.
+    by_host: dict[str, list[HostRecord]] = {}
+    for each in records:
+        machine = placement.find(each.machine, live) or each.machine
+        by_host.setdefault(machine.pin, []).append(each)
+
+    def end_on_host(own: list[HostRecord]) -> list[HostRecord]:
+        return [each for each in own if not _end_on(cluster, each, live, end_pods, force)]
+
+    with ThreadPoolExecutor(_HOSTS_AT_ONCE) as pool:
+        results = list(pool.map(end_on_host, by_host.values()))
+    return [each for unreachable in results for each in unreachable]
 
 
 def _end_on(

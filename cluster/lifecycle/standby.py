@@ -9,6 +9,7 @@ from pathlib import Path
 
 from actors import discovery, files, ports, replica
 from actors.component import ActorSpec, Config, Health
+from actors.control import messages
 from actors.errors import ActorError
 from actors.placement import Machine, find
 from actors.repairs import Repairs
@@ -50,6 +51,7 @@ class Standby:
 
     async def start(self, seams: Seams, config: Config) -> None:
         self._name, self._folder, self._clock = config["cluster"], config["folder"], seams.clock
+        self._hosts = seams.hosts
         self._heard_s = self._clock.now()
         self._resources.callback(self._discard_picture)
         self._resources.enter_context(copies.maintaining(self._folder))
@@ -85,13 +87,11 @@ class Standby:
             await self._clock.sleep(POLL_S)
 
     async def _update(self) -> None:
-        from actors.hosts import ray as ray_host
-
         directory = replica.path(self._folder)
         known = copies.version(directory)
-        request = {"verb": "replica", "names": copies.FILES, "known": known}
+        request = messages.GetReplica(copies.FILES, known)
         async with asyncio.timeout(TIMEOUT_S):
-            copy, picture = await ray_host.ask_supervisor(self._name, request)
+            copy, picture = await self._hosts.ask_supervisor(self._name, request)
         self._heard_s = self._clock.now()
         if copy is not None and copies.SPEC in copy.contents:
             if copy.version.cluster == known.cluster and copy.version.term < known.term:
@@ -110,14 +110,12 @@ class Standby:
         self._takeover.report(ActorSpec("standby", "standby", ()), _LOST)
 
     async def _is_supervisor_lost(self) -> bool:
-        from actors.hosts import ray as ray_host
-        from actors.hosts import ray_cluster
-
-        if not copies.has_replica(self._folder) or not await ray_cluster.has_head():
+        if not copies.has_replica(self._folder) or not await self._hosts.has_head():
             return False
         host = Machine.pinned(copies.version(copies.best(self._folder)).term.host)
+        survey = await self._hosts.survey()
         return needs_successor(
-            host_alive=find(host, await asyncio.to_thread(ray_host.machines)) is not None,
-            registered=await asyncio.to_thread(ray_host.is_running, self._name),
+            host_alive=find(host, survey.live) is not None,
+            registered=await self._hosts.has_supervisor(self._name),
             silent_s=self._clock.now() - self._heard_s,
         )

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from actors import added, control, state_files
+from actors.control import messages
 from actors.errors import ActorError
 from actors.group import KEPT
 from actors.hosts import ray_head, ray_lean
@@ -298,7 +299,7 @@ def components(directory: str) -> dict[str, Any]:
     The published states could be those of an earlier supervisor.
     """
     try:
-        return dict(control.call(directory, {"verb": "picture"}) or {})
+        return dict(control.call(directory, messages.GetStates()) or {})
     except ActorError:
         return {}
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from actors import control, discovery
 from actors.component import CANNOT_WRITE
+from actors.control import messages
 from actors.errors import ActorError, HostUnavailable
 from actors.hosts import ray_head
 from actors.seams.clock import TOLERATED_SKEW_S
@@ -39,7 +40,7 @@ def observe(folder: str, cluster: ClusterSpec) -> tuple[Picture, float, state.St
         is_fresh = age_s < STALE_S and copies.is_maintained(folder)
         return picture, age_s, state.State.RUNNING if is_fresh else state.State.STARTING
     try:
-        picture = control.call(folder, {"verb": "status"}, timeout_s=STALE_S)
+        picture = control.call(folder, messages.GetStatus(), timeout_s=STALE_S)
     except HostUnavailable:
         is_stopped = state.of(cluster) is state.State.STOPPED and not copies.is_maintained(folder)
         return picture, age_s or 0.0, state.State.STOPPED if is_stopped else state.State.STARTING

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from actors import added, control, fencing, replica
 from actors.component import ActorSpec
+from actors.control import messages
 from actors.errors import ActorError, HostUnavailable
 from actors.placement import Machine, find
 from cluster import compose
@@ -112,9 +113,9 @@ def follow_members(cluster: ClusterSpec, layout: Layout) -> None:
         return  # The supervisor is of a version without standbys.
     desired = {spec.name: spec for spec in per_host.actors(cluster, layout)}
     for spec in desired.values():
-        control.call(cluster.folder, {"verb": "add", "actor": added.to_dict(spec)})
+        control.call(cluster.folder, messages.Add(spec))
     for name in {spec.name for spec in _per_host(cluster)} - set(desired):
-        control.call(cluster.folder, {"verb": "remove", "name": name}, timeout_s=60)
+        control.call(cluster.folder, messages.Remove(name), timeout_s=60)
 
 
 def newest_copy(

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from actors import control
+from actors.control import messages
 from actors.errors import ActorError
 from actors.hosts import ray_head
 from actors.placement import Machine
@@ -53,7 +54,7 @@ def upgrade(name: str, wait_s: float, progress: Progress) -> None:
             if not expired:
                 startup.wait_ready(cluster, deadline, progress)
             with supervisors.reporting_errors(name):
-                picture = control.call(cluster.folder, {"verb": "picture"})
+                picture = control.call(cluster.folder, messages.GetStates())
                 _reload_uplinks(cluster, picture, progress)
             try:
                 rolling_restart.restart_all(cluster, picture, deadline, progress, together=expired)
@@ -79,12 +80,10 @@ def _reload_uplinks(
             uplink.reload_in(cluster.folder)
     for name, entry in picture.items():
         if cluster.node_namespaces and entry["kind"] == "node" and entry["phase"] != Phase.AWAY:
-            call = {
-                "function": f"{uplink.__name__}:reload_in",
-                "arguments": [cluster.node_folder(name)],
-            }
+            function = f"{uplink.__name__}:reload_in"
+            request = messages.CallOnHost(name, function, [cluster.node_folder(name)])
             with progress.step(f"Restarting the uplink of {name}"):
-                control.call(cluster.folder, {"verb": "call", "name": name, **call}, timeout_s=120)
+                control.call(cluster.folder, request, timeout_s=120)
 
 
 def ensure_supervisor(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:

@@ -7,6 +7,7 @@ import uuid
 from typing import Any, NamedTuple
 
 from actors import control
+from actors.control import messages
 from actors.errors import ActorError
 from actors.injection import Evidence
 from actors.injection.inject import EVIDENCE, STATUS
@@ -32,12 +33,12 @@ def cut(
 ) -> PowerCut:
     """Cut the power of a node of the cluster in `folder`. Raises ActorError."""
     warnings = _freeze_pods(folder, node, connections)
-    pid: int = control.call(folder, {"verb": "kill", "name": node, "hold_s": hold_s})
+    pid = control.call(folder, messages.Kill(node, hold_s))
     data_dir = os.path.join(folder, "nodes", node)
     function = f"{call_inside.__module__}:{call_inside.__name__}"
     inside = f"{reap.__name__}:{reap.cut_power.__name__}"
     arguments = [data_dir, inside, data_dir, unsynced, connections]
-    request = {"verb": "call", "name": node, "function": function, "arguments": arguments}
+    request = messages.CallOnHost(node, function, arguments)
     return PowerCut(pid, control.call(folder, request) or {}, warnings)
 
 
@@ -46,8 +47,8 @@ def _freeze_pods(folder: str, node: str, connections: str) -> list[str]:
     name = uuid.uuid4().hex
 
     def inject(fault: str, for_s: float, settings: dict[str, Any]) -> Any:
-        request = {"verb": "inject", "name": node, "id": name, "fault": fault, "for_s": for_s}
-        return control.call(folder, request | {"settings": settings}, timeout_s=_FREEZE_TIMEOUT_S)
+        request = messages.Inject(node, fault, settings, for_s, name)
+        return control.call(folder, request, timeout_s=_FREEZE_TIMEOUT_S)
 
     try:
         inject("node-freeze", power_loss.NODE_CUT_S, {"connections": connections})

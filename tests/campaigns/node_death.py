@@ -17,6 +17,7 @@ from typing import Any
 import click
 
 from actors import control, discovery
+from actors.control import messages
 from actors.seams import system_seams
 from campaigns.experiments import perform, print_line
 from cluster.client.config import ClientConfig
@@ -176,7 +177,7 @@ def shorten(folder: str, grace_s: float) -> None:
     for name, entry in discovery.read(folder).items():
         if entry["kind"] == "controller-manager":
             settings = {"node_grace_s": grace_s}
-            control.call(folder, {"verb": "configure", "name": name, "settings": settings})
+            control.call(folder, messages.Configure(name, settings))
     time.sleep(RESTART_S)
     while not targets.is_whole(discovery.read(folder)):
         time.sleep(0.1)

@@ -21,6 +21,7 @@ from typing import TypeVar
 import click
 
 from actors import control
+from actors.control import messages
 from actors.errors import ActorError
 from actors.state_files import DamagedFile
 from cluster.cli.errors import FAILED, NOT_READY, STOPPED, USAGE, CommandError
@@ -371,7 +372,7 @@ def disable(name: str) -> None:
         _clean_up_after_controller(cluster)  # `chaos serve` may have been killed.
         raise CommandError(f"the experiment controller is not enabled on {name}")
     try:
-        control.call(cluster.folder, {"verb": "remove", "name": controller.NAME}, timeout_s=120)
+        control.call(cluster.folder, messages.Remove(controller.NAME), timeout_s=120)
     except ActorError as error:
         raise CommandError(f"failed to stop the experiment controller: {error}") from error
     _clean_up_after_controller(cluster)

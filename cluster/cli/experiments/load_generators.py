@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator
-from typing import Any
+from typing import TypeVar
 
 import click
 
 from actors import added, control, discovery
 from actors.component import ActorSpec
+from actors.control import messages
 from actors.errors import ActorError
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.progress import Progress
@@ -18,6 +19,7 @@ from cluster.compose import ClusterSpec, adding
 from cluster.lab.stress.load import NAMESPACE
 from cluster.lifecycle.certificate_renewal import authority_of
 
+T = TypeVar("T")
 START_S, POLL_S = 120.0, 0.25
 
 
@@ -32,7 +34,7 @@ def running(cluster: ClusterSpec, watchers: int, progress: Progress) -> Iterator
         if specs := _specs(cluster, watchers):
             with progress.step(f"Starting {watchers} watchers on {len(specs)} hosts"):
                 for spec in specs:
-                    _call(cluster, {"verb": "add", "actor": added.to_dict(spec)})
+                    _call(cluster, messages.Add(spec))
                 _await_ready(cluster, [spec.name for spec in specs])
         yield [spec.name for spec in specs]
     finally:
@@ -54,7 +56,7 @@ def _failure(cluster: ClusterSpec, error: Exception) -> CommandError:
     return CommandError(f"failed to start the load generators: {error}", hint=hint)
 
 
-def _call(cluster: ClusterSpec, request: dict[str, Any]) -> Any:
+def _call(cluster: ClusterSpec, request: messages.Request[T]) -> T:
     try:
         return control.call(cluster.folder, request)
     except ActorError as error:
@@ -64,7 +66,7 @@ def _call(cluster: ClusterSpec, request: dict[str, Any]) -> Any:
 def _await_ready(cluster: ClusterSpec, names: list[str]) -> None:
     deadline_s = time.monotonic() + START_S
     while True:
-        actors = _call(cluster, {"verb": "status"})
+        actors = _call(cluster, messages.GetStatus())
         if not (waiting := [name for name in names if not actors.get(name, {}).get("ready")]):
             return
         if time.monotonic() > deadline_s:
@@ -77,7 +79,7 @@ def _remove(cluster: ClusterSpec) -> None:
     for spec in added.read(cluster.folder):
         if spec.kind == adding.LOAD_GENERATOR:
             try:
-                control.call(cluster.folder, {"verb": "remove", "name": spec.name}, timeout_s=60)
+                control.call(cluster.folder, messages.Remove(spec.name), timeout_s=60)
             except ActorError as error:
                 text = f"failed to remove {spec.name}: {error}; the next run tries again"
                 click.echo(f"raykube: warning: {text}", err=True)

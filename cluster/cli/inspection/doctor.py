@@ -14,6 +14,7 @@ from dataclasses import asdict
 import click
 
 from actors import control
+from actors.control import messages
 from actors.errors import ActorError
 from actors.hosts import python_environment, ray_version
 from actors.state_files import DamagedFile
@@ -181,7 +182,7 @@ def _check_stopped(cluster: ClusterSpec) -> None:
 
 def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
     option = f"--name {cluster.name}"
-    components = control.call(cluster.folder, {"verb": "picture"}, timeout_s=status.STALE_S)
+    components = control.call(cluster.folder, messages.GetStates(), timeout_s=status.STALE_S)
     for text, remedy in status.problems(components, is_stale=False, disk_full=False):
         yield Finding("error", subject, text, remedy)
     for component, entry in sorted(components.items()):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from typing import Any
 
 import click
@@ -16,9 +17,10 @@ from cluster.lifecycle import host_check, status
 from cluster.lifecycle.directory import clusters, state
 
 COLUMNS = ("COMPONENT", "KIND", "READY", "PHASE", "RESTARTS", "PID", "ADDRESS", "DETAIL")
+LISTED_NODES_MAX = 10
 
 
-def run(name: str, output: str) -> None:
+def run(name: str, output: str, all_nodes: bool = False) -> None:
     """Print a cluster's status.
 
     Raises CommandError if it is stopped, unhealthy or in an unknown state.
@@ -34,8 +36,7 @@ def run(name: str, output: str) -> None:
     if output == "json":
         click.echo(json.dumps(picture, indent=2, sort_keys=True))
     else:
-        rows = (_row(component, entry) for component, entry in sorted(picture.items()))
-        click.echo(lines([COLUMNS, *rows]))
+        click.echo(table(picture, all_nodes=all_nodes))
     for text, hint in status.reminders(cluster, is_running=found is state.State.RUNNING):
         click.echo(f"{text}: {hint}", err=True)
     if found is state.State.STOPPED:
@@ -55,6 +56,25 @@ def run(name: str, output: str) -> None:
     if failures:
         text, hint = "; ".join(each[0] for each in failures), failures[0][1]
         raise CommandError(f"cluster {name}: {text}", hint=hint, code=NOT_READY)
+
+
+def table(picture: Mapping[str, Any], *, all_nodes: bool) -> str:
+    """Format the components. Many healthy nodes are only counted, to highlight the others."""
+    healthy = {name for name, entry in picture.items() if _is_healthy_node(entry)}
+    hidden = healthy if len(healthy) > LISTED_NODES_MAX and not all_nodes else set()
+    rows = [_row(name, entry) for name, entry in sorted(picture.items()) if name not in hidden]
+    text = lines([COLUMNS, *rows])
+    if not hidden:
+        return text
+    restarts = sum(picture[name].get("restarts", 0) for name in hidden)
+    summary = f"{len(hidden)} healthy nodes are not listed (restarts: {restarts})"
+    return f"{text}\n{summary}: --all-nodes lists them."
+
+
+def _is_healthy_node(entry: Mapping[str, Any]) -> bool:
+    facts = entry.get("facts", {})
+    has_problem = facts.get("faults") or facts.get("conditions")
+    return bool(entry["kind"] == "node" and entry["ready"] and not has_problem)
 
 
 def _outdated(entry: dict[str, Any], phase: str) -> dict[str, Any]:

@@ -38,7 +38,7 @@ def hosts() -> None:
 
 
 @hosts.command("create", epilog=EXIT_CODES)
-@click.argument("count", type=click.IntRange(1, 20))
+@click.argument("count", type=click.IntRange(1, 50))
 @click.option(
     "--profile",
     type=click.Choice(list(PROFILES)),

@@ -5,7 +5,8 @@ In Ray, the claims are backed by placement groups. CPU, memory and custom resour
 the groups together cover the sum of the claims. Each GPU has its own group, because a pod needs the
 same device for as long as it runs.
 
-Releasing or shrinking a claim never waits for Ray. A background loop returns the surplus.
+Releasing or shrinking a claim never waits for Ray. A background loop returns the surplus, but
+gives the next pods a moment to reuse it: each group stays in the memory of Ray's head for good.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ import math
 import os
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
-from typing import Protocol
 
 from actors import state_files
 from actors.errors import HostUnavailable
 from actors.seams import Clock
+from actors.seams.hosts import Reserver
 from actors.tasks import Tasks
 from cluster.engine import records
 from cluster.kubelet.allocation import ray_resources
@@ -36,22 +37,10 @@ _SAMPLE_S = 2.0
 """How often to sample the resources that Ray's tasks are using."""
 _FRESH_S = 0.2
 """A sample of this age is recent enough to refuse a pod."""
+_LINGER_S = 2.0
+"""How long a stopped pod's resources stay reserved for other pods, if the host has room."""
 _AUDIT_S, _GPU_AUDIT_S = 300.0, 10.0
 """How often to list the groups in Ray, in case a user has removed one: without and with GPUs."""
-
-
-class RayHost(Protocol):
-    """The interface for reserving one host's resources in Ray.
-
-    It is implemented by `actors.hosts.ray_reservations.HostReservations`.
-    """
-
-    async def total(self) -> Mapping[str, float]: ...
-    async def available(self) -> Mapping[str, float] | None: ...
-    async def groups(self) -> Mapping[str, Mapping[str, float]]: ...
-    async def reserve(self, bundle: Mapping[str, float]) -> str | None: ...
-    async def release(self, group: str) -> None: ...
-    async def gpu_of(self, group: str) -> str: ...
 
 
 class NotReserved(Exception):
@@ -90,7 +79,7 @@ class Reservations:
 
     def __init__(
         self,
-        ray: RayHost,
+        ray: Reserver,
         clock: Clock,
         data_dir: str,
         gpu_lost: Callable[[str, str], None],
@@ -101,6 +90,8 @@ class Reservations:
         self._claims = _saved_claims(data_dir)
         self.borrowers = Borrowers(find_exited, clock, data_dir)
         self._groups: dict[str, Amounts] = {}
+        self._released: list[tuple[float, Amounts]] = []
+        """When each of the most recent pods stopped, and its amounts."""
         self.capacity: Amounts = {}
         self.held_by_others: Amounts = {}
         self._sampled_s = self._audited_s = -math.inf
@@ -193,7 +184,8 @@ class Reservations:
     def release(self, uid: str) -> None:
         """Release a pod's reservation. Call this only when none of its containers can run."""
         self.borrowers.remove(uid)
-        if self._claims.pop(uid, None) is not None:
+        if (claim := self._claims.pop(uid, None)) is not None:
+            self._released = [*self._recently_released(), (self._clock.now(), claim.amounts)]
             self._changed.set()
             try:
                 self._save(self._claims)
@@ -295,6 +287,17 @@ class Reservations:
         claims = [claim.amounts for claim in self._claims.values()]
         return together([*claims, self.borrowers.debt()])
 
+    def _recently_released(self) -> list[tuple[float, Amounts]]:
+        now_s = self._clock.now()
+        return [(at_s, amounts) for at_s, amounts in self._released if now_s - at_s < _LINGER_S]
+
+    def _surplus(self) -> Amounts:
+        """Return the pooled resources that must go back to Ray now."""
+        unused = excess(self._pooled(), self._claimed())
+        if excess(unused, self._free()):
+            return unused  # The host is nearly full, so Ray's tasks may be waiting for them.
+        return excess(unused, together(amounts for _, amounts in self._recently_released()))
+
     def _deficit(self) -> Amounts:
         return excess(self._claimed(), self._pooled())
 
@@ -333,9 +336,7 @@ class Reservations:
             await self._sample(may_audit=True)  # Before any change, because Ray's report lags.
         await self._restore_gpus()
         await self._release_unused_gpus()
-        while step := ray_resources.next_release(
-            self._pool(), excess(self._pooled(), self._claimed())
-        ):
+        while step := ray_resources.next_release(self._pool(), self._surplus()):
             group, still_needed = step
             # Releasing first would let a queued task take what running pods use.
             if still_needed and (

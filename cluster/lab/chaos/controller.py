@@ -10,6 +10,7 @@ from typing import Any
 
 from actors import added, control
 from actors.component import Config, Health
+from actors.control import messages
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError
@@ -142,11 +143,11 @@ def start(cluster: ClusterSpec, *, allow_commands: bool) -> None:
     """
     actor = experiment_controller(cluster, allow_commands=allow_commands)
     if state(cluster.folder) and actor not in added.read(cluster.folder):
-        control.call(cluster.folder, {"verb": "remove", "name": NAME}, timeout_s=120)
-    control.call(cluster.folder, {"verb": "add", "actor": added.to_dict(actor)})
+        control.call(cluster.folder, messages.Remove(NAME), timeout_s=120)
+    control.call(cluster.folder, messages.Add(actor))
 
 
 def state(folder: str) -> dict[str, Any]:
     """Return the experiment controller's status, or an empty dict if it is not enabled."""
-    entry: dict[str, Any] = control.call(folder, {"verb": "picture"}).get(NAME, {})
+    entry: dict[str, Any] = control.call(folder, messages.GetStates()).get(NAME, {})
     return entry

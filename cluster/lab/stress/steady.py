@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 
 from actors import control
+from actors.control import messages
 from actors.errors import ActorError, HostUnavailable
 from actors.placement import Machine
 from actors.tasks import Tasks, end
@@ -236,7 +237,7 @@ class SteadyLoad:
         directory = self.monitor.directory
         while True:
             with contextlib.suppress(ActorError):  # The next report includes these bytes.
-                actors = await asyncio.to_thread(control.call, directory, {"verb": "status"})
+                actors = await asyncio.to_thread(control.call, directory, messages.GetStatus())
                 session.watched_bytes += self._watchers.update(actors)
             await asyncio.sleep(GENERATORS_POLL_S)
 

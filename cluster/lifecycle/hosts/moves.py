@@ -10,9 +10,10 @@ import contextlib
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TypeVar
 
-from actors import added, control, discovery, replica
+from actors import control, discovery, replica
+from actors.control import messages
 from actors.errors import ActorError
 from actors.placement import Machine
 from actors.supervision import Phase
@@ -36,6 +37,7 @@ from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.store import store_replace
 
+T = TypeVar("T")
 READY_S = 20.0
 """How long a replica that is not ready on its new host delays the next move."""
 MOVES_MAX = 100
@@ -118,7 +120,7 @@ class _Mover:
 
     def observe(self) -> Planner:
         cluster = added_actors.with_fleets(clusters.load(self._name))
-        planner = placement_review.observe(cluster, self._request("picture"))
+        planner = placement_review.observe(cluster, self._request(messages.GetStates()))
         return replace(planner, unusable=frozenset(self._unusable))
 
     def evacuate(self, names: Collection[str]) -> None:
@@ -190,11 +192,11 @@ class _Mover:
             supervisors.follow_members(cluster, plan.layout)
         else:
             self._save(planner, original, plan)
-            self._request("replace", actor=added.to_dict(actor), settings={})
+            self._request(messages.Replace(actor))
         # Running components learn the new address by themselves, but a restarted one would not.
         for spec in plan.actors if self._is_upgraded and actor.kind in STORES else ():
             if spec.kind in (*STORES, SERVER) and spec.name != name:
-                self._request("update", actor=added.to_dict(spec))
+                self._request(messages.Update(spec))
 
     def _retire_member(self, planner: Planner, move: Move) -> None:
         """Stop a member, which first transfers its leadership, and remove it from the store."""
@@ -202,7 +204,7 @@ class _Mover:
         if member.host == move.target.pin and member.is_ready:
             return  # An interrupted move has started the new member.
         with contextlib.suppress(ActorError):  # The member may be down already.
-            self._request("restart", name=member.name, hold_s=self._wait_s)
+            self._request(messages.Restart(member.name, hold_s=self._wait_s))
         # The store admits no member while another is down.
         lost = [
             r.name for r in planner.replicas if r.kind == member.kind and r.host in planner.lost
@@ -220,8 +222,7 @@ class _Mover:
             client_files.save(cluster, plan)
             kubeconfig_exports.refresh(cluster, self._progress)
 
-    def _request(self, verb: str, **arguments: Any) -> Any:
-        request = {"verb": verb, **arguments}
+    def _request(self, request: messages.Request[T]) -> T:
         return control.call(self._folder, request, timeout_s=rolling_restart.RESTART_S)
 
 

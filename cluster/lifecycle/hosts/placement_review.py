@@ -20,21 +20,22 @@ from cluster.lifecycle.repairs import BETTER_HOST, MUST_MOVE
 def observe(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Planner:
     from actors.hosts import ray as ray_host
 
-    live, deadlines = ray_host.machines(), ray_host.drain_deadlines()
+    survey = ray_host.survey()
+    live = survey.live
     replicas = [
         # An experiment's fault postpones the moves that can wait.
         Replica(name, entry["host"], entry["ready"] and not entry["facts"].get("faults"))
         for name, entry in picture.items()
         if entry["kind"] in (*MOVABLE, NODE)
     ]
-    draining = {host.pin for host in live if host.node_id in deadlines}
+    draining = {host.pin for host in survey.draining}
     absent = {each.host for each in replicas} - {host.pin for host in live}
     lost: set[str] = set()
     if absent and cluster.machine_grace_period_s:
         # A host that was Ray's head has been replaced by the current head.
         records = host_records.recall(cluster.folder) if any(h.is_head for h in live) else []
         heads = {each.machine.pin for each in records if each.machine.is_head}
-        lost = absent & (heads | ray_host.reclaimed_hosts())
+        lost = absent & heads.union(survey.reclaimed)
     return Planner(cluster, replicas, live, draining, lost, hosts_are_pods=hosts_are_pods())
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from actors import added, control
+from actors.control import messages
 from actors.errors import ActorError
 from actors.placement import Machine, find
 from cluster import compose
@@ -216,7 +217,7 @@ def _stop(cluster: ClusterSpec, node: str, host: Machine | None, *, force: bool)
 
     if node in startup.components(cluster.folder):
         with contextlib.suppress(ActorError) if force else contextlib.nullcontext():
-            request = {"verb": "remove", "name": node}
+            request = messages.Remove(node)
             control.call(cluster.folder, request, timeout_s=rolling_restart.RESTART_S)
     ray_host.end_actor(cluster.name, node)  # It may have lost its supervisor.
     added.drop(cluster.folder, node)

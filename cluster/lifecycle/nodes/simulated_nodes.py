@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from actors import added, control, discovery, state_files
+from actors import control, discovery, state_files
+from actors.control import messages
 from actors.errors import ActorError
 from cluster import compose
 from cluster.client import Client, Informer
@@ -90,7 +91,7 @@ def _add_fleet(cluster: compose.ClusterSpec) -> str:
     """
     try:
         spec = compose.fleet(cluster, discovery.read(cluster.folder), authority_of(cluster))
-        control.call(cluster.folder, {"verb": "add", "actor": added.to_dict(spec)})
+        control.call(cluster.folder, messages.Add(spec))
     except (ActorError, ValueError) as error:
         hint = f"see `raykube status --name {cluster.name}`"
         raise LifecycleError(f"failed to start a node simulator: {error}", hint=hint) from error

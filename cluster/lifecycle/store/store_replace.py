@@ -20,8 +20,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from actors import added, control
+from actors import control
 from actors.component import ActorSpec
+from actors.control import messages
 from actors.errors import ActorError
 from actors.supervision import Phase
 from cluster import compose
@@ -148,10 +149,9 @@ def rebuild(
     places = store_access.all_places(cluster.folder)
 
     def configure(settings: dict[str, Any]) -> None:
-        request = {"verb": "configure", "name": member, "settings": settings}
+        request: messages.Change = messages.Configure(member, settings)
         if moved is not None:
-            actor = {"actor": added.to_dict(moved), "settings": settings}
-            request = {"verb": "replace", **actor}
+            request = messages.Replace(moved, settings)
         try:
             control.call(cluster.folder, request)
         except ActorError as error:

@@ -25,6 +25,7 @@ from releases import LATEST, RELEASES, unpack
 from stateful_cluster import StatefulCluster, temporary
 
 from actors import control, state_files
+from actors.control import messages
 from cluster.client import ClientError
 from cluster.lab.harness.hosts import Hosts
 from cluster.lifecycle.directory import spec_file
@@ -231,7 +232,7 @@ def test_an_upgrade_on_several_hosts_restarts_each_component_once_and_no_pod(
         assert bool(spec_file.read(directory).store_ids) == (release == LATEST)
         install(installation)
         head.raykube("upgrade", f"--wait={seconds(150):.0f}s")
-        components = control.call(str(directory), {"verb": "picture"})
+        components = control.call(str(directory), messages.GetStates())
         restarts = {name: each["restarts"] for name, each in components.items()}
         assert set(restarts.values()) == {1}, (directory / "logs/supervisor.log").read_text()
         standby = (directory / f"logs/standby-{hosts.address(1)}.log").read_text()

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from actors import control, state_files
+from actors.control import messages
 from actors.hosts import ray_head
 from cluster.cli.main import main
 from cluster.compose import copies
@@ -63,7 +64,7 @@ def interrupt_at(signal_name: str, step: str) -> None:
     before(Progress, "step", lambda _self, title: title)
     before(state_files, "write_record", intents_change)
     before(startup, "save", watch_launch)
-    before(control, "call", lambda _, request: "a move" * (request["verb"] == "replace"))
+    before(control, "call", lambda _, request: "a move" * isinstance(request, messages.Replace))
     before(ray_head, "end", lambda *_: "the stop of Ray")
     before(clusters, "forget", lambda _: "the directory's removal")
 

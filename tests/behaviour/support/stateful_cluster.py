@@ -19,6 +19,7 @@ import other_user
 from patience import eventually, seconds
 
 from actors import control
+from actors.control import messages
 from cluster.handle.cluster import Cluster
 from cluster.lifecycle import intents
 
@@ -84,7 +85,7 @@ class StatefulCluster:
         return contextlib.closing(Cluster(self.home / "kubeconfig", None))
 
     def components(self) -> dict[str, Any]:
-        return control.call(str(self.directory), {"verb": "status"})
+        return control.call(str(self.directory), messages.GetStatus())
 
     def fill(self) -> None:
         with self.api() as api:

@@ -11,6 +11,7 @@ from unittest import mock
 from patience import seconds
 
 from actors import control
+from actors.control import client, messages
 
 
 def test_a_call_waits_for_capacity() -> None:
@@ -18,14 +19,14 @@ def test_a_call_waits_for_capacity() -> None:
     with (
         tempfile.TemporaryDirectory() as folder,
         socket.socket(socket.AF_UNIX) as listener,
-        mock.patch.object(control, "time", wraps=control.time) as clock,
+        mock.patch.object(client, "time", wraps=client.time) as clock,
         ThreadPoolExecutor() as pool,
     ):
         clock.sleep = lambda _: refused.set()
         listener.bind(control.socket_path(folder))
         listener.listen(0)
         assert control.is_served(folder)  # which fills the backlog
-        answer = pool.submit(control.call, folder, {})
+        answer = pool.submit(control.call, folder, messages.GetStatus())
         assert refused.wait(seconds())
         listener.accept()[0].close()
         with listener.accept()[0] as connection:

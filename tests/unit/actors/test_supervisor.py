@@ -12,6 +12,7 @@ from patience import run_without_stalls, within
 
 from actors import added, control, discovery, overrides
 from actors.component import ActorSpec, ComponentSpec, Health
+from actors.control import messages, server
 from actors.errors import ActorError, HostUnavailable, MachineAway, NotFound
 from actors.seams import system_seams
 from actors.supervision import Policy
@@ -271,21 +272,21 @@ def test_writers_stop_before_their_dependencies():
 
 def test_the_control_socket_responds_and_reports_errors(tmp_path):
     async def handler(request):
-        if request["verb"] == "kill":
+        if isinstance(request, messages.Kill):
             raise NotFound("no component named 'x'")
-        return {"echo": request}
+        return {"echo": request.encode()}
 
     async def main():
-        async with await control.serve(str(tmp_path), handler):
+        async with await server.serve(str(tmp_path), handler):
             call = asyncio.to_thread
-            answer = await call(control.call, str(tmp_path), {"verb": "picture"})
+            answer = await call(control.call, str(tmp_path), messages.GetStates())
             assert answer == {"echo": {"verb": "picture"}}
             with pytest.raises(ActorError, match="no component"):
-                await call(control.call, str(tmp_path), {"verb": "kill"})
+                await call(control.call, str(tmp_path), messages.Kill("x"))
 
     run_without_stalls(main())
     with pytest.raises(HostUnavailable):
-        control.call(str(tmp_path), {"verb": "picture"})
+        control.call(str(tmp_path), messages.GetStates())
 
 
 def test_the_endpoints_file_is_replaced_atomically(tmp_path):

@@ -21,8 +21,8 @@ def make_pod(owner_kind: str = "", restart_policy: str = "Always") -> Object:
 
 
 def after_notice(host: Machine, left_s: float) -> DrainNotices:
-    notices = DrainNotices(SIGTERM_NOTICE_S)
-    notices.observe(host, left_s)
+    notices = DrainNotices()
+    notices.observe(host, left_s, SIGTERM_NOTICE_S)
     return notices
 
 
@@ -48,5 +48,5 @@ def test_a_bare_pod_is_evicted_from_a_host_that_leaves(host: Machine, left_s: fl
 def test_a_long_notice_still_applies_just_before_its_deadline() -> None:
     notices = after_notice(HOST, 120.0)
     notices.forget_except([HOST.node_id])
-    notices.observe(HOST, 5.0)
+    notices.observe(HOST, 5.0, SIGTERM_NOTICE_S)
     assert notices.requires_eviction(HOST, make_pod())

@@ -2,11 +2,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import pytest
 
 from actors.placement import Machine
+from actors.seams import system_seams
+from actors.seams.hosts import Survey
 from cluster.cloud.controllers.services import FINALIZER
 from cluster.cloud.interface import CloudError
 from cluster.cloud.providers.ray import joining
@@ -26,6 +29,20 @@ def run(work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(work)
 
 
+class FixedHosts:
+    def __init__(self, live: list[Machine]) -> None:
+        self.live = live
+        self.surveys = 0
+
+    async def survey(self) -> Survey:
+        self.surveys += 1
+        return Survey(self.live)
+
+
+def instances_of(live: list[Machine], placed: dict[str, Machine], **options: bool) -> RayInstances:
+    return RayInstances(replace(system_seams(), hosts=FixedHosts(live)), placed, **options)
+
+
 def node(name: str, provider_id: str = "", ip: str = "") -> dict[str, Any]:
     annotations = {"alpha.kubernetes.io/provided-node-ip": ip} if ip else {}
     metadata = {"name": name, "annotations": annotations}
@@ -33,7 +50,7 @@ def node(name: str, provider_id: str = "", ip: str = "") -> dict[str, Any]:
 
 
 def test_a_node_gets_the_metadata_of_its_ray_host() -> None:
-    found = run(RayInstances(lambda: [A, B], {"n1": A}).metadata(node("n1", ip="10.0.0.1")))
+    found = run(instances_of([A, B], {"n1": A}).metadata(node("n1", ip="10.0.0.1")))
     assert found is not None
     assert found.provider_id == "ray://id1"
     assert (found.instance_type, found.zone, found.region) == ("gpu-workers", "z1", "r1")
@@ -44,21 +61,32 @@ def test_a_node_gets_the_metadata_of_its_ray_host() -> None:
     ]
 
 
+def test_nodes_share_a_listing_unless_it_lacks_their_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = FixedHosts([A])
+    seams = replace(system_seams(), hosts=hosts)
+    monkeypatch.setattr(type(seams.clock), "now", lambda _: 0.0)
+    instances = RayInstances(seams, {})
+    assert [run(instances.of(node("n1", "ray://id1"))) for _ in range(5)] == [A] * 5
+    assert hosts.surveys == 1
+    hosts.live = [A, B]
+    assert run(instances.exists(node("n2", "ray://id2")))
+
+
 def test_a_host_is_recognized_after_a_ray_restart() -> None:
     returned = Machine("192.0.2.1", "a", "id9", {})
-    instances = RayInstances(lambda: [returned], {"n1": A})
+    instances = instances_of([returned], {"n1": A})
     assert run(instances.of(node("n1", "ray://id1"))) == returned
 
 
 def test_a_lost_labelled_host_is_expected_back_and_others_are_gone() -> None:
-    instances = RayInstances(list, {"n1": A, "n2": B})
+    instances = instances_of([], {"n1": A, "n2": B})
     assert run(instances.exists(node("n1", "ray://id1")))
     assert run(instances.is_shut_down(node("n1", "ray://id1")))
     assert not run(instances.exists(node("n2", "ray://id2")))
 
 
 def test_with_one_node_per_host_a_lost_host_is_gone_regardless_of_labels() -> None:
-    instances = RayInstances(list, {"n1": A}, come_back=False)
+    instances = instances_of([], {"n1": A}, come_back=False)
     assert not run(instances.exists(node("n1", "ray://id1")))
 
 
@@ -84,7 +112,7 @@ def test_a_node_keeps_its_name_for_a_day_while_its_host_is_down() -> None:
 
 
 def test_nodes_without_a_ray_host_are_ignored() -> None:
-    instances = RayInstances(list, {})
+    instances = instances_of([], {})
     assert run(instances.exists(node("sim-1")))
     assert not run(instances.is_shut_down(node("sim-1")))
 
@@ -99,7 +127,7 @@ def service(uid: str, port: int, address: str = "") -> dict[str, Any]:
 
 
 def test_services_are_exposed_on_all_hosts_with_nodes() -> None:
-    hosts = Hosts(RayInstances(lambda: [A, B], {"n1": A, "n2": B, "n3": B}), list)
+    hosts = Hosts(instances_of([A, B], {"n1": A, "n2": B, "n3": B}), list)
     nodes = [node("n1"), node("n2"), node("n3")]
     ingress = run(hosts.ensure(service("a", 80), nodes))
     assert [entry["ip"] for entry in ingress] == ["192.0.2.1", "192.0.2.2"]
@@ -108,7 +136,7 @@ def test_services_are_exposed_on_all_hosts_with_nodes() -> None:
 def test_a_host_port_belongs_to_one_service_at_a_time() -> None:
     old, new, other = service("old", 80, "192.0.2.1"), service("new", 80), service("other", 443)
     listed = [old, new, other]
-    hosts = Hosts(RayInstances(lambda: [A], {"n1": A}), lambda: listed)
+    hosts = Hosts(instances_of([A], {"n1": A}), lambda: listed)
     with pytest.raises(CloudError, match=r"port 80 \(TCP\) of the hosts is in use by default/old"):
         run(hosts.ensure(new, [node("n1")]))
     assert run(hosts.ensure(other, [node("n1")]))

@@ -150,6 +150,42 @@ async def test_a_shrunk_pod_is_covered_at_all_times_and_pods_reuse_its_surplus(h
 
 
 @on_host
+async def test_a_series_of_short_pods_shares_one_group(host: Host, node: Reservations) -> None:
+    groups = set()
+    for number in range(100):
+        await node.reserve(f"pod-{number}", {"cpu": 1000})
+        groups.update(host.held)
+        await asyncio.sleep(1)
+        node.release(f"pod-{number}")
+        await asyncio.sleep(0.5)
+    assert len(groups) == 1
+    assert await host.settled("CPU") == 0
+
+
+@on_host
+async def test_a_series_of_pods_does_not_keep_a_larger_pods_resources(
+    host: Host, node: Reservations
+) -> None:
+    await node.reserve("large", {"cpu": 1500})
+    node.release("large")
+    for number in range(20):
+        await node.reserve(f"pod-{number}", {"cpu": 100})
+        await asyncio.sleep(0.5)
+        node.release(f"pod-{number}")
+    assert (await host.available())["CPU"] >= 3.5
+
+
+@on_host
+async def test_a_nearly_full_host_gets_its_resources_back_at_once(
+    host: Host, node: Reservations
+) -> None:
+    await node.reserve("a", {"cpu": 3000})
+    node.release("a")
+    await asyncio.sleep(0.2)
+    assert not host.held
+
+
+@on_host
 async def test_restarts_and_releases_do_not_wait_for_the_head(host, node) -> None:
     await node.reserve("a", {"cpu": 1000, GPU: 1})
     host.is_down = True

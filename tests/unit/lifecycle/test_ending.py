@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,7 @@ import pytest
 
 from actors.hosts import ray as ray_host
 from actors.placement import Machine
+from actors.seams.hosts import Survey
 from cluster import compose
 from cluster.lifecycle import shutdown
 from cluster.lifecycle.directory import clusters, host_records
@@ -29,9 +31,7 @@ def cleaned(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(ray_host, "connect", lambda *_arguments: None)
     monkeypatch.setattr(ray_host, "disconnect", lambda: None)
     monkeypatch.setattr(ray_host, "end_namespace", lambda _cluster: None)
-    monkeypatch.setattr(ray_host, "machines", lambda: [ONE])
-    monkeypatch.setattr(ray_host, "drain_deadlines", dict)
-    monkeypatch.setattr(ray_host, "reclaimed_hosts", set)
+    monkeypatch.setattr(ray_host, "survey", lambda: Survey([ONE]))
     monkeypatch.setattr(ray_host, "ask", ask)
     return told
 
@@ -55,7 +55,7 @@ def test_a_cluster_with_an_unreachable_host_keeps_its_directory(
         shutdown.delete(cluster, Progress())
     assert "--force" in refused.value.hint
     assert clusters.names() == ["one"]
-    monkeypatch.setattr(ray_host, "machines", lambda: [ONE, TWO])
+    monkeypatch.setattr(ray_host, "survey", lambda: Survey([ONE, TWO]))
     shutdown.delete(cluster, Progress())
     assert cleaned == [TWO.address]
     assert clusters.names() == []
@@ -74,8 +74,21 @@ def test_a_reclaimed_host_is_skipped_with_a_warning(
     cleaned: list[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(ray_host, "reclaimed_hosts", lambda: {TWO.pin})
+    monkeypatch.setattr(ray_host, "survey", lambda: Survey([ONE], reclaimed={TWO.pin}))
     messages: list[str] = []
     shutdown.delete(cluster, Progress(lambda event: messages.append(event.text)))
     assert (cleaned, clusters.names()) == ([], [])
     assert f"skipping {TWO.address}" in messages[0]
+
+
+@pytest.mark.usefixtures("cleaned")
+def test_hosts_are_cleaned_up_concurrently(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = [Machine(f"10.1.0.{number}", "", str(number), {}) for number in range(1, 7)]
+    cluster = clusters.create("wide", nodes=len(hosts))
+    host_records.remember(cluster.folder, compose.plan(cluster, hosts), hosts, hosts[0])
+    Path(cluster.path("ray-address")).write_text("10.1.0.1:6379")
+    all_asked = threading.Barrier(len(hosts) - 1, timeout=60)
+    monkeypatch.setattr(ray_host, "survey", lambda: Survey(hosts))
+    monkeypatch.setattr(ray_host, "ask", lambda *_arguments: all_asked.wait())
+    shutdown.delete(cluster, Progress())
+    assert clusters.names() == []

@@ -24,11 +24,9 @@ from cluster.machinery.address_pools import Pool
 
 
 def provider(context: Context) -> Provider:
-    from actors.hosts import ray as ray_host
-
     placed = {name: Machine(**found) for name, found in context.config["machines"].items()}
     spec = context.config["growth"]["spec"]
-    instances = RayInstances(ray_host.machines, placed, come_back=not spec["each_machine"])
+    instances = RayInstances(context.seams, placed, come_back=not spec["each_machine"])
     pool = context.config["load_balancer_pool"]
     balancers: LoadBalancers = Hosts(instances, context.informers.of("services").list)
     if pool:

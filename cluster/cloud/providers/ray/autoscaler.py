@@ -9,10 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from actors.errors import ActorError, HostUnavailable
 from actors.placement import Machine
+from cluster.cloud.controllers.instances import has_taint, without_taint
 from cluster.cloud.interface import CloudContext, Object
 from cluster.cloud.providers.ray import scaling
 from cluster.cloud.providers.ray.controller import MachinesController
@@ -27,6 +30,16 @@ from cluster.machinery import meta
 from cluster.machinery.node_matching import ADDED, HELD_FOR, TO_BE_DELETED
 from cluster.machinery.status import ApiError
 
+log = logging.getLogger(__name__)
+
+_CLEANUP_RETRY_S = 120.0
+"""The pause after a failed cleanup, because each attempt can delay scale-ups by a minute."""
+
+
+class _FailedCleanup(NamedTuple):
+    pin: str
+    retry_at_s: float
+
 
 class RayAutoscaler(MachinesController):
     """Adds and removes nodes. For `config["cloud_config"]`, see `scaling.settings`."""
@@ -35,8 +48,6 @@ class RayAutoscaler(MachinesController):
     look_s = 5.0
 
     def __init__(self, context: CloudContext) -> None:
-        from actors.hosts.ray_reservations import Demand
-
         super().__init__(context)
         self._is_elastic = self._growth.spec.is_elastic
         self._idle_s = scaling.settings(context.config["cloud_config"], is_elastic=self._is_elastic)
@@ -46,7 +57,10 @@ class RayAutoscaler(MachinesController):
         """When each added node last had pods."""
         self._missing_s: dict[str, float] = {}
         """Since when each added node has had no Node object."""
-        self._demand, self._backoff = Demand(), scaling.ScaleUpBackoff()
+        self._unclean: dict[str, _FailedCleanup] = {}
+        """The removed nodes whose pods may still run, by name."""
+        self._demand = self._hosts.demand()
+        self._backoff = scaling.ScaleUpBackoff()
 
     def watches(self) -> Sequence[Watch]:
         return [Watch(kind, lambda _obj: ()) for kind in ("pods", "nodes", CLAIMS, VOLUMES)]
@@ -60,20 +74,27 @@ class RayAutoscaler(MachinesController):
                 await self._demand.set([], [])
 
     async def look(self) -> None:
-        from actors.hosts import ray as ray_host
-
         picture = await self._actors()
-        hosts = await asyncio.to_thread(ray_host.schedulable_machines)
+        hosts = (await self._hosts.survey()).schedulable
         actors = {name: entry["host"] for name, entry in picture.items() if entry["kind"] == "node"}
         # `MachineNodes` keeps a node on these hosts.
         permanent = scaling.permanent_hosts(picture, hosts) if self._is_elastic else set()
         removable = {host.pin: host for host in hosts if host.pin not in permanent}
+        self._unclean = {
+            name: each for name, each in self._unclean.items() if self._nodes.get(name)
+        }
         for node in self._nodes.list():
             name = meta.name(node)
-            if name not in actors and ADDED in _labels(node):  # The cluster has been stopped since.
-                await self._forget(name)
-            elif actors.get(name) in removable and (self._is_elastic or ADDED in _labels(node)):
-                await self._remove_if_idle(node, removable[actors[name]])
+            if not self._is_removable(node):
+                continue
+            # No removal is in progress here, so a taint is left from an interrupted one.
+            is_tainted = has_taint(node, TO_BE_DELETED)
+            if name in actors and is_tainted:
+                await self._open(name, "its removal was interrupted")
+            elif actors.get(name) in removable:
+                await self._remove_if_idle(node)
+            elif name not in actors and (is_tainted or ADDED in _labels(node)):
+                await self._finish_removal(node, is_known_idle=is_tainted)
         pins = {host.pin for host in hosts}
         serving = [name for name, pin in actors.items() if pin in pins]
         await self._remove_unregistered(serving if self._is_elastic else [*actors])
@@ -86,10 +107,20 @@ class RayAutoscaler(MachinesController):
                 self._backoff.settled(name, self.clock.now(), is_empty=is_empty)
         waiting = self._backoff.due(scaling.waiting(self._pods.list()), self.clock.now())
         if not waiting or room <= 0:
+            log.debug(
+                "adding no node: %d pods are due, and %d nodes are allowed", len(waiting), room
+            )
             await self._demand.set([], [])
         elif not any(map(self._is_starting, serving)):
-            free = scaling.free_machines(removable.values(), map(Machine.pinned, actors.values()))
+            # A cleanup that has timed out may still run, and would delete a new node's files.
+            used = [*actors.values(), *(each.pin for each in self._unclean.values())]
+            free = scaling.free_machines(removable.values(), map(Machine.pinned, used))
             await self._grow(waiting, [*actors], free, room)
+        else:
+            log.debug("adding no node: another node is still starting")
+
+    def _is_removable(self, node: Object) -> bool:
+        return ADDED in _labels(node) or (self._is_elastic and self._instances.is_ours(node))
 
     async def _remove_unregistered(self, actors: Sequence[str]) -> None:
         """Remove the added nodes that have had no Node object for `START_S` seconds."""
@@ -98,7 +129,7 @@ class RayAutoscaler(MachinesController):
         self._missing_s = {name: self._missing_s.get(name, now_s) for name in missing}
         for name, since_s in self._missing_s.items():
             if now_s - since_s > START_S and not self._local_volumes(name):
-                await self._remove_actor(name)
+                await self._remove_actor(name, f"it has had no Node object for {START_S:.0f} s")
 
     def _is_starting(self, name: str) -> bool:
         if name in self._missing_s:
@@ -120,8 +151,9 @@ class RayAutoscaler(MachinesController):
             helped = scaling.pack(host, available.get(host.node_id), suitable)
             if not helped or len(added) == room:
                 continue
+            reason = f"pod {meta.key(helped[0])} and {len(helped) - 1} others are unschedulable"
             try:
-                added.append(await self._add_node(host, [*actors, *added], {ADDED: "true"}))
+                added.append(await self._add_node(host, [*actors, *added], {ADDED: "true"}, reason))
             except (ActorError, ImportError, OSError, IndexError) as error:
                 text = f"failed to start a node on {host.address}: {error}"
                 self.events.event(helped[0], "Warning", "FailedScaleUp", text)
@@ -134,6 +166,7 @@ class RayAutoscaler(MachinesController):
             await self._demand.set([], [])  # Its groups may hold what the pods need there.
             return
         shapes = scaling.demand(filter(self._could_help, waiting), room)
+        log.debug("no free host suits the pods: asking Ray's autoscaler for %s", shapes)
         await self._demand.set(shapes, [host.node_id for host in await self._instances.live()])
 
     def _could_help(self, pod: Object) -> bool:
@@ -150,8 +183,9 @@ class RayAutoscaler(MachinesController):
             text = f"pod triggered scale-up: {where}"
             self.events.event(pod, "Normal", "TriggeredScaleUp", text)
 
-    async def _remove_if_idle(self, node: Object, host: Machine) -> None:
-        name, now_s = meta.name(node), self.clock.now()
+    async def _remove_if_idle(self, node: Object) -> None:
+        name = meta.name(node)
+        now_s = self.clock.now()
         reason = scaling.held_for(self._pods.by_index("node", name), self._local_volumes(name))
         if not reason:
             loaded = await self.client.find("configmaps", catalog.CONFIG_MAP, catalog.NAMESPACE)
@@ -162,56 +196,68 @@ class RayAutoscaler(MachinesController):
             )
         if reason or scaling.is_new(node, self.clock.wall()):
             self._busy_s[name] = now_s
-        if now_s - self._busy_s.setdefault(name, now_s) > self._idle_s:
-            await self._remove(node, host)
+        idle_s = now_s - self._busy_s.setdefault(name, now_s)
+        if idle_s > self._idle_s:
+            await self._remove(node, f"it has been idle for {idle_s:.0f} s")
+        else:
+            log.debug("keeping node %s: %s", name, reason or f"idle for only {idle_s:.0f} s")
 
-    async def _remove(self, node: Object, host: Machine) -> None:
-        """Cordon and remove a node, unless a pod was scheduled to it in the meantime."""
-        from actors.hosts import ray as ray_host
-        from actors.hosts import ray_reservations
-
+    async def _remove(self, node: Object, reason: str) -> None:
+        """Taint and remove a node, unless a pod was scheduled to it in the meantime."""
         name = meta.name(node)
-        await self._close(node)
-        found = await self.client.list("pods", field_selector=f"spec.nodeName={name}")
-        if scaling.held_for(found["items"], self._local_volumes(name)):
-            await self._open(name)
+        await self._write_taint(name, is_tainted=True)
+        listed = await self.client.list("pods", field_selector=f"spec.nodeName={name}")
+        if held_for := scaling.held_for(listed["items"], self._local_volumes(name)):
+            await self._open(name, f"it has just received {held_for}")
             return
         reference = {"kind": "Node", "apiVersion": "v1", "name": name}
         self.events.event(reference, "Normal", "ScaleDown", "node removed by cluster autoscaler")
-        await self._remove_actor(name)
-        is_shared = host.pin in scaling.permanent_hosts(await self._actors(), [host])
-        cleanup = host_cleanup.end_pods if is_shared else host_cleanup.remove_nodes
-        with contextlib.suppress(HostUnavailable):  # Ray may stop the host at once.
-            await asyncio.to_thread(
-                ray_host.ask,
-                host,
-                f"{cleanup.__module__}:{cleanup.__name__}",
-                self._growth.spec.folder,
-                [name],
-            )
-        await asyncio.to_thread(ray_reservations.release_all, self._growth.spec.name, name)
+        await self._remove_actor(name, reason)
+        await self._finish_removal(node, is_known_idle=True)
+
+    async def _finish_removal(self, node: Object, *, is_known_idle: bool) -> None:
+        """Clean up after a node's actor. The Node is deleted last, so that a failure is retried."""
+        name = meta.name(node)
+        cluster = self._growth.spec
+        host = self._instances.among(node, (await self._hosts.survey()).schedulable)
+        if host is not None:
+            if name in self._unclean and self.clock.now() < self._unclean[name].retry_at_s:
+                return
+            used = {entry["host"] for entry in (await self._actors()).values()}
+            is_shared = host.is_head or host.pin in used
+            keeps_files = is_shared or not is_known_idle or self._local_volumes(name)
+            cleanup = host_cleanup.end_pods if keeps_files else host_cleanup.remove_nodes
+            function = f"{cleanup.__module__}:{cleanup.__name__}"
+            try:
+                await self._hosts.ask(host, function, cluster.folder, [name])
+            except (ActorError, ImportError, OSError) as error:
+                # DaemonSet pods may still use their reservations, unless Ray has stopped the host.
+                log.warning("failed to stop the pods of node %s, will retry: %s", name, error)
+                self._unclean[name] = _FailedCleanup(host.pin, self.clock.now() + _CLEANUP_RETRY_S)
+                return
+        await self._hosts.release_all(cluster.name, name)
         await self._forget(name)
 
-    async def _close(self, node: Object) -> None:
-        taints = (node.get("spec") or {}).get("taints") or []
-        others = [taint for taint in taints if taint["key"] != TO_BE_DELETED]
-        mark = {"key": TO_BE_DELETED, "effect": "NoSchedule"}
-        await self._write_taints(meta.name(node), [*others, mark])
-
-    async def _open(self, name: str) -> None:
-        node = await self.client.get("nodes", name)
-        taints = (node.get("spec") or {}).get("taints") or []
-        left = [taint for taint in taints if taint["key"] != TO_BE_DELETED]
-        await self._write_taints(name, left)
+    async def _open(self, name: str, reason: str) -> None:
+        log.info("keeping node %s: %s", name, reason)
         self._busy_s[name] = self.clock.now()
+        await self._write_taint(name, is_tainted=False)
 
-    async def _write_taints(self, name: str, taints: list[Object]) -> None:
-        await self.client.patch("nodes", name, {"spec": {"taints": taints}})
+    async def _write_taint(self, name: str, *, is_tainted: bool) -> None:
+        """Add or remove the autoscaler's taint. Raises ApiError if another write comes first."""
+        node = await self.client.get("nodes", name)
+        taints = without_taint(node, TO_BE_DELETED)
+        if is_tainted:
+            taints.append({"key": TO_BE_DELETED, "effect": "NoSchedule"})
+        # A merge patch replaces the whole list, which would erase a concurrently added taint.
+        version = {"resourceVersion": node["metadata"]["resourceVersion"]}
+        await self.client.patch("nodes", name, {"metadata": version, "spec": {"taints": taints}})
 
     async def _forget(self, name: str) -> None:
         self._busy_s.pop(name, None)
         try:
             await self.client.delete("nodes", name)
+            log.info("deleted node %s: its actor was removed or stopped", name)
         except ApiError as error:
             if error.code != 404:
                 raise

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Any
 
+from actors.control import messages
 from actors.errors import ActorError
 from actors.placement import Machine
 from cluster import compose
@@ -18,6 +20,8 @@ from cluster.controllers.framework import Controller, Result
 from cluster.controllers.storage.volume_protection import VOLUMES
 from cluster.lifecycle.nodes.joined_hosts import add_node
 from cluster.machinery import meta
+
+log = logging.getLogger(__name__)
 
 ALL = "machines"
 """The only key."""
@@ -37,6 +41,7 @@ class MachinesController(Controller):
         super().__init__(context)
         assert isinstance(context.cloud.instances, RayInstances)
         self._instances = context.cloud.instances
+        self._hosts = context.seams.hosts
         self._growth = compose.Growth.from_dict(context.config["growth"])
 
     async def background(self) -> None:
@@ -51,23 +56,22 @@ class MachinesController(Controller):
 
     async def _actors(self) -> dict[str, Any]:
         """Return the state of the cluster's actors, including the supervisor."""
-        from actors.hosts import ray as ray_host
-
-        return dict(await ray_host.ask_supervisor(self._growth.spec.name, {"verb": "status"}))
+        return await self._hosts.ask_supervisor(self._growth.spec.name, messages.GetStatus())
 
     async def _add_node(
-        self, host: Machine, actors: Iterable[str], labels: Mapping[str, str]
+        self, host: Machine, actors: Iterable[str], labels: Mapping[str, str], reason: str
     ) -> str:
         """Start a node under a name that no actor, Node or local volume refers to."""
         taken = {*actors, *self._growth.spec.node_names}
         taken.update(map(meta.name, self.informers.of("nodes").list()))
         taken.update(*map(scaling.nodes_of_volume, self._volumes.list()))
-        return await add_node(self._growth, host, taken, labels)
+        name = await add_node(self._hosts, self._growth, host, taken, labels)
+        log.info("added node %s on %s: %s", name, host.address, reason)
+        return name
 
-    async def _remove_actor(self, name: str) -> None:
-        from actors.hosts import ray as ray_host
-
-        await ray_host.ask_supervisor(self._growth.spec.name, {"verb": "remove", "name": name})
+    async def _remove_actor(self, name: str, reason: str) -> None:
+        log.info("removing node %s: %s", name, reason)
+        await self._hosts.ask_supervisor(self._growth.spec.name, messages.Remove(name, reason))
 
     @cached_property
     def _volumes(self) -> Informer:

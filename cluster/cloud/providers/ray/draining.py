@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
+import logging
 from collections.abc import Iterable, Sequence
 
 from actors.placement import Machine
@@ -13,6 +13,8 @@ from cluster.cloud.providers.ray.controller import MachinesController
 from cluster.controllers.framework import Watch
 from cluster.machinery import meta
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 CORDONED_FOR = "raykube.dev/cordoned-for"
 """Annotates a node that this controller has cordoned, with the Ray node ID of its host."""
@@ -35,13 +37,12 @@ class DrainNotices:
     longer notice or a spot host's label shows that the host will not return.
     """
 
-    def __init__(self, restart_notice_s: float) -> None:
-        self._restart_notice_s = restart_notice_s
+    def __init__(self) -> None:
         self._leaving_ids: set[str] = set()
 
-    def observe(self, host: Machine, left_s: float) -> None:
+    def observe(self, host: Machine, left_s: float, restart_notice_s: float) -> None:
         # The result is remembered, because every notice is short just before its deadline.
-        if host.is_spot or left_s > self._restart_notice_s + _MARGIN_S:
+        if host.is_spot or left_s > restart_notice_s + _MARGIN_S:
             self._leaving_ids.add(host.node_id)
 
     def forget_except(self, draining_ids: Iterable[str]) -> None:
@@ -64,34 +65,33 @@ class HostDrains(MachinesController):
     look_s = 2.0
 
     def __init__(self, context: CloudContext) -> None:
-        from actors.hosts import ray as ray_host
-
         super().__init__(context)
         self._nodes = self.informers.of("nodes")
-        self._notices = DrainNotices(ray_host.sigterm_notice_s())
+        self._notices = DrainNotices()
 
     def watches(self) -> Sequence[Watch]:
         return [Watch("nodes", lambda _node: ())]
 
     async def look(self) -> None:
-        from actors.hosts import ray as ray_host
-
-        deadlines = await asyncio.to_thread(ray_host.drain_deadlines)
+        survey = await self._hosts.survey()
+        deadlines = survey.deadlines
         nodes = [node for node in self._nodes.list() if deadlines or _cordoned_for(node)]
-        live = await self._instances.live() if nodes else ()
         self._notices.forget_except(deadlines)
         draining: dict[str, Machine] = {}
         # All nodes are cordoned first, so that no replacement pod lands on another of them.
         for node in nodes:
-            if (host := self._instances.among(node, live)) is None:
+            if (host := self._instances.among(node, survey.live)) is None:
                 continue
             if host.node_id in deadlines:
                 draining[meta.name(node)] = host
-                self._notices.observe(host, deadlines[host.node_id] - self.clock.wall())
+                left_s = deadlines[host.node_id] - self.clock.wall()
+                self._notices.observe(host, left_s, survey.restart_notice_s)
                 if not node["spec"].get("unschedulable"):
+                    log.info("cordoning node %s: Ray is draining %s", meta.name(node), host.address)
                     await self._set_cordon(node, host.node_id)
                     self.events.event(node, "Warning", "HostDraining", "Ray is draining the host")
-            elif _cordoned_for(node) not in ("", host.node_id):  # Ray has restarted on the host.
+            elif _cordoned_for(node) not in ("", host.node_id):
+                log.info("uncordoning node %s: Ray has restarted on its host", meta.name(node))
                 await self._set_cordon(node, None)
         for name, host in draining.items():
             listed = await self.client.list("pods", field_selector=f"spec.nodeName={name}")
@@ -111,10 +111,12 @@ class HostDrains(MachinesController):
         try:
             options = {"gracePeriodSeconds": grace_s, "preconditions": {"uid": uid}}
             await pods.evict(self.client, name, namespace, options)
+            log.info("evicted pod %s: its host drains in %.0f s", meta.key(pod), left_s)
         except ApiError as refusal:
             if refusal.code not in (404, 409):
                 self.events.event(pod, "Warning", "FailedEviction", f"the host drains: {refusal}")
             if left_s <= LAST_S:
+                log.info("deleting pod %s: its host drains in %.0f s", meta.key(pod), left_s)
                 with contextlib.suppress(ApiError):  # One pod must not hold up the others.
                     await self.client.delete(
                         "pods", name, namespace, grace_period_s=grace_s, uid=uid

@@ -57,7 +57,8 @@ class Hosts:
         self._ensured[own] = wanted
 
     async def _addresses(self, nodes: Sequence[Object]) -> list[str]:
-        machines = [await self._instances.of(node) for node in nodes]
+        live = await self._instances.live()
+        machines = [self._instances.among(node, live) for node in nodes]
         return sorted({machine.address for machine in machines if machine is not None})
 
 

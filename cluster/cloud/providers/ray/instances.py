@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Mapping, Sequence
+import math
+from collections.abc import Mapping, Sequence
 
+from actors.errors import ActorError
 from actors.placement import ZONE, Machine, find
+from actors.seams import Seams
 from cluster.cloud.controllers.instances import PROVIDED_IP
 from cluster.cloud.interface import CloudError, InstanceMetadata, Object
 from cluster.kubelet.host.node_object import tunnel_host
@@ -14,31 +16,44 @@ SCHEME = "ray://"
 REGION = "ray.io/availability-region"
 GROUP = "ray.io/node-group"
 _NOT_TOLD = ("ray.io/node-id", ZONE, REGION, GROUP)
+_RECENT_S = 2.0
+"""How long nodes share a listing. One listing for each node would cost the square of the hosts."""
 
 
 class RayInstances:
     """Presents Ray hosts as cloud instances.
 
-    `machines` lists the live Ray hosts, and `placed` maps each node to its original host. With
-    `come_back`, a missing host that has the label `host` is expected to return, and counts as shut
-    down. Any other host counts as deleted once it leaves the Ray cluster.
+    `placed` maps each node to its original host. With `come_back`, a missing host that has the
+    label `host` is expected to return, and counts as shut down. Any other host counts as deleted
+    once it leaves the Ray cluster.
     """
 
     def __init__(
-        self,
-        machines: Callable[[], Sequence[Machine]],
-        placed: Mapping[str, Machine],
-        *,
-        come_back: bool = True,
+        self, seams: Seams, placed: Mapping[str, Machine], *, come_back: bool = True
     ) -> None:
-        self._machines, self._placed, self._come_back = machines, placed, come_back
+        self._seams = seams
+        self._placed = placed
+        self._come_back = come_back
+        self._recent: dict[str, Machine] = {}
+        """The hosts of the last listing, by provider ID."""
+        self._listed_s = -math.inf
 
     async def of(self, node: Object) -> Machine | None:
-        """Return a node's live host, or None."""
+        """Return a node's live host, or None. Only a new listing can show that a host is gone."""
+        provider_id = (node.get("spec") or {}).get("providerID") or ""
+        if provider_id in self._recent and self._seams.clock.now() - self._listed_s < _RECENT_S:
+            return self._recent[provider_id]
         return self.among(node, await self.live())
 
     async def live(self) -> Sequence[Machine]:
-        return await asyncio.to_thread(self._machines)
+        asked_s = self._seams.clock.now()
+        try:
+            survey = await self._seams.hosts.survey()
+        except ActorError as error:
+            raise CloudError(f"failed to list Ray's hosts: {error}") from error
+        self._recent = {SCHEME + host.node_id: host for host in survey.live}
+        self._listed_s = asked_s
+        return survey.live
 
     def among(self, node: Object, live: Sequence[Machine]) -> Machine | None:
         """Return the host in `live` that runs this node, or None.
@@ -63,10 +78,10 @@ class RayInstances:
         """
         known = self._placed.get(node["metadata"]["name"])
         comes_back = self._come_back and known is not None and bool(known.host)
-        return comes_back or not self._is_ours(node) or await self.of(node) is not None
+        return comes_back or not self.is_ours(node) or await self.of(node) is not None
 
     async def is_shut_down(self, node: Object) -> bool:
-        return self._is_ours(node) and await self.of(node) is None
+        return self.is_ours(node) and await self.of(node) is None
 
     async def metadata(self, node: Object) -> InstanceMetadata | None:
         name = node["metadata"]["name"]
@@ -83,7 +98,7 @@ class RayInstances:
             {key: value for key, value in labels.items() if key not in _NOT_TOLD},
         )
 
-    def _is_ours(self, node: Object) -> bool:
+    def is_ours(self, node: Object) -> bool:
         provider_id = (node.get("spec") or {}).get("providerID") or ""
         return node["metadata"]["name"] in self._placed or provider_id.startswith(SCHEME)
 

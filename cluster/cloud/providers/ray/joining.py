@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
@@ -37,30 +36,29 @@ class MachineNodes(MachinesController):
         return [Watch(kind, lambda _obj: ()) for kind in ("nodes", VOLUMES)]
 
     async def look(self) -> None:
-        from actors.hosts import ray as ray_host
-        from actors.hosts import ray_reservations
-
-        cluster, picture = self._growth.spec, await self._actors()
+        cluster = self._growth.spec
+        picture = await self._actors()
+        survey = await self._hosts.survey()
         nodes = {name: entry["host"] for name, entry in picture.items() if entry["kind"] == "node"}
-        reclaimed = await asyncio.to_thread(ray_host.reclaimed_hosts) if away(picture) else ()
 
         def reserved_s(name: str) -> float:
-            is_terminated = cluster.ray_autoscaling or nodes[name] in reclaimed
+            is_terminated = cluster.ray_autoscaling or nodes[name] in survey.reclaimed
             if is_terminated and not self._local_volumes(name):
                 return min(RETURN_S, cluster.machine_grace_period_s or RETURN_S)
             return RETURN_S
 
         for name in self._away.lost(away(picture), self.clock.now(), reserved_s):
-            await self._remove_actor(name)
-            await asyncio.to_thread(ray_reservations.release_all, cluster.name, name)
-        hosts = await asyncio.to_thread(ray_host.schedulable_machines)
+            # The actor is removed last, because it is the reason to repeat a failed release.
+            await self._hosts.release_all(cluster.name, name)
+            await self._remove_actor(name, f"its host has been gone for {reserved_s(name):.0f} s")
+        hosts = survey.schedulable
         if cluster.is_elastic:  # The autoscaler adds the other hosts' nodes when pods need them.
             permanent = scaling.permanent_hosts(picture, hosts)
             hosts = [host for host in hosts if host.pin in permanent]
         failures = []
         for machine in without_node(hosts, nodes.values()):
             try:
-                name = await self._add_node(machine, nodes, {})
+                name = await self._add_node(machine, nodes, {}, "the host has no node")
             except (ActorError, ImportError, OSError, IndexError) as error:
                 # Either raykube is not installed there, or no pod CIDR is left.
                 failures.append(f"{machine.address}: {error}")

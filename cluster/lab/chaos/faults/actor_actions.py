@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, TypedDict, assert_never
 
 from actors import control
+from actors.control import messages
 from actors.errors import ActorError
 from actors.injection import Evidence
 from actors.tasks import in_new_thread
@@ -44,8 +45,8 @@ def matches(actor: Actor, selector: Mapping[str, str]) -> bool:
     )
 
 
-async def _request(cluster: str, operation: str, *arguments: object, **scope: object) -> Any:
-    request = {"verb": "application", "operation": operation, "arguments": arguments, **scope}
+async def _request(cluster: str, operation: str, *arguments: object, **scope: Any) -> Any:
+    request = messages.ActOnApplication(operation, arguments, **scope)
     return await in_new_thread(partial(control.call, cluster, request, timeout_s=REQUEST_S))
 
 

@@ -7,9 +7,10 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
-from typing import Any, Protocol
+from typing import Protocol, TypeVar
 
 from actors import control, discovery
+from actors.control import messages
 from actors.errors import ActorError
 from actors.injection import Evidence, Injection, process_faults
 from actors.injection.inject import EVIDENCE
@@ -21,6 +22,7 @@ from cluster.compose.adding import EXPERIMENT_CONTROLLER, LOAD_GENERATOR
 from cluster.lab.chaos.faults.targets import Picture
 from cluster.rootless import power
 
+T = TypeVar("T")
 NO_TARGETS = ("supervisor", EXPERIMENT_CONTROLLER, LOAD_GENERATOR, *per_host.KINDS)
 RESTART_S = 60.0
 REQUEST_TIMEOUT_S, EVIDENCE_TIMEOUT_S = 30.0, 5.0
@@ -83,7 +85,7 @@ class RunningComponents:
                 partial(power.cut, self._folder, name, for_s, **power_off)
             )
             return cut
-        await self._ask({"verb": "kill", "name": name, "hold_s": for_s})
+        await self._ask(messages.Kill(name, for_s))
         return None
 
     async def release(self, name: str) -> None:
@@ -91,7 +93,7 @@ class RunningComponents:
         entry = self.picture().get(name, {})
         # An older release's supervisor publishes no reason.
         if entry.get("phase") == Phase.WAITING and entry.get("reason", HELD_DOWN) == HELD_DOWN:
-            await self._ask({"verb": "release", "name": name})
+            await self._ask(messages.Release(name))
 
     async def resume(self, name: str) -> None:
         """Resume a component if it is paused."""
@@ -101,13 +103,11 @@ class RunningComponents:
         # A call on the component's host must first start a Ray worker, which takes seconds.
         if not (is_this_host(entry["host"]) and process_faults.resume(pid)):
             function = f"{process_faults.__name__}:{process_faults.resume.__name__}"
-            await self._ask(
-                {"verb": "call", "name": name, "function": function, "arguments": [pid]}
-            )
+            await self._ask(messages.CallOnHost(name, function, [pid]))
 
     async def restart(self, name: str) -> None:
         before = self.picture().get(name, {}).get("pid")
-        await self._ask({"verb": "restart", "name": name})
+        await self._ask(messages.Restart(name))
         try:
             async with asyncio.timeout(RESTART_S):
                 while not discovery.has_restarted(self.picture().get(name, {}), before):  # noqa: ASYNC110
@@ -116,18 +116,11 @@ class RunningComponents:
             raise ActorError(f"{name} was not ready {RESTART_S:g} s after its restart") from None
 
     async def inject(self, name: str, injection: Injection) -> dict[str, Evidence]:
-        request = {
-            "verb": "inject", "name": name, "fault": injection.fault, "id": injection.id,
-            "settings": dict(injection.settings), "for_s": injection.for_s,
-            "dry_run": injection.dry_run, "about": dict(injection.about),
-        }  # fmt: skip
         if injection.dry_run:
             self._verify_release(name)
         is_poll = injection.fault == EVIDENCE
-        evidence: dict[str, Evidence] | None = await self._ask(
-            request, EVIDENCE_TIMEOUT_S if is_poll else REQUEST_TIMEOUT_S
-        )
-        return evidence or {}
+        timeout_s = EVIDENCE_TIMEOUT_S if is_poll else REQUEST_TIMEOUT_S
+        return await self._ask(messages.Inject.of(name, injection), timeout_s) or {}
 
     def _verify_release(self, name: str) -> None:
         """Raise ActorError if a component runs a release that is too old for experiments.
@@ -153,7 +146,7 @@ class RunningComponents:
         await asyncio.gather(*(impair(other, [name]) for other in running), impair(name, others))
         return [name, *running]
 
-    async def _ask(self, request: dict[str, Any], timeout_s: float = REQUEST_TIMEOUT_S) -> Any:
+    async def _ask(self, request: messages.Request[T], timeout_s: float = REQUEST_TIMEOUT_S) -> T:
         return await _in_thread(partial(control.call, self._folder, request, timeout_s=timeout_s))
 
     def addresses(self) -> dict[str, list[str]]:
@@ -164,5 +157,5 @@ class RunningComponents:
         return found
 
 
-async def _in_thread(work: Callable[[], Any]) -> Any:
+async def _in_thread(work: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(_threads, work)
