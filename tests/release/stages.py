@@ -143,6 +143,7 @@ def _simulations(count: int, commit: str) -> list[Step]:
             ("scheduler", 5),
             ("controllers", 10),
             ("cluster", 10),
+            ("hosts", 10),
         )
     ]
 
