@@ -18,11 +18,11 @@ from cluster.client.commands import API_UNREACHABLE, Options
 from cluster.handle import (
     blocking,
     causes,
-    diagnostics,
     isolation,
     notices,
     owners,
     pod_lifecycle,
+    pod_logs,
     pod_pickles,
     pod_specs,
     process,
@@ -182,7 +182,7 @@ class AsyncPod:
         target = await self._target()
         return await self._ask_node(
             self._tracked,
-            lambda client: diagnostics.read_log(client, *target, tail=tail, previous=previous),
+            lambda client: pod_logs.read(client, target, tail=tail, previous=previous),
         )
 
     async def follow_logs(self, *, tail: int | None = None) -> AsyncGenerator[str, None]:
@@ -193,15 +193,9 @@ class AsyncPod:
         target, rest = await self._target(), b""
         pod = await self._ask_api(self._tracked.pinned)
         followed_id = pod_specs.running_id(pod.latest, self._container)
-        async with self._session.enter(lambda _: contextlib.AsyncExitStack()) as stack:
-            stream = await self._ask_node(
-                pod,
-                lambda client: stack.enter_async_context(
-                    diagnostics.open_log(client, *target, tail=tail, follow=True)
-                ),
-            )
-            chunks = stream.chunks()
-            while chunk := await self._ask_node(pod, lambda _: anext(chunks, b"")):
+        follower = pod_logs.LogFollower(target, tail)
+        async with self._session.enter(lambda _: contextlib.aclosing(follower)):
+            while chunk := await self._ask_node(pod, follower.read):
                 *lines, rest = (rest + chunk).split(b"\n")
                 if len(rest) > _LINE_BYTES_MAX:
                     lines, rest = [*lines, rest], b""

@@ -251,6 +251,28 @@ def test_a_command_survives_a_restart_of_the_api_server(pod: raykube.Pod, parts)
         assert process.wait() == 5
 
 
+@pytest.mark.parametrize("tail", [None, 5])
+def test_a_followed_log_resumes_after_a_restart_of_the_api_server_or_says_why_not(
+    pod: raykube.Pod, parts, tail: int | None
+) -> None:
+    def log(text: str) -> None:
+        pod.exec(f"echo {text} > /proc/1/fd/1", check=True)
+
+    log("before")
+    eventually(lambda: pod.logs().endswith("before\n"))
+    expected = pod.logs(tail=tail).splitlines()
+    with contextlib.closing(pod.follow_logs(tail=tail)) as lines:
+        assert [next(lines) for _ in expected] == expected
+        with parts.without_api():
+            pass
+        log("after")
+        if tail is None:
+            assert next(lines) == "after"
+        else:
+            with pytest.raises(raykube.InfrastructureError, match="cannot be resumed"):
+                next(lines)
+
+
 def test_a_restart_of_the_kubelet_is_no_result(pod: raykube.Pod, parts) -> None:
     with pod.stream("echo $$; exec sleep 1000") as process:
         _, pid = next(iter(process))
