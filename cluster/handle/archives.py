@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import tarfile
@@ -58,7 +59,8 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, directory: Path)
     if path.name == ".." or not path.is_relative_to(directory):
         raise OSError(f"the container sent {member.name}, which is outside {directory}")
     if member.isdir():
-        path.mkdir(parents=True, exist_ok=True)
+        # The owner must be able to write the directory's entries, now and in a later download.
+        path.mkdir(member.mode & 0o755 | 0o700, parents=True, exist_ok=True)
         return True
     source = archive.extractfile(member) if member.isfile() or member.islnk() else None
     is_safe_link = member.issym() and _stays_inside(path.relative_to(directory), member.linkname)
@@ -71,10 +73,18 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, directory: Path)
     if source is None:
         path.symlink_to(member.linkname)
         return True
-    with path.open("wb") as target:
-        path.chmod(member.mode & 0o755)
-        shutil.copyfileobj(source, target)
+    write_file(source, path, member.mode, member.mtime)
     return True
+
+
+def write_file(source: IO[bytes], path: Path, mode: int, mtime_s: float) -> None:
+    """Write a file with its untrusted mode and modification time, as far as they can be set."""
+    with path.open("wb") as target:
+        with contextlib.suppress(PermissionError):  # An existing file may belong to another user.
+            path.chmod(mode & 0o755)
+        shutil.copyfileobj(source, target)
+    with contextlib.suppress(PermissionError, OverflowError, ValueError):
+        os.utime(path, (mtime_s, mtime_s))
 
 
 def _stays_inside(link: Path, target: str) -> bool:

@@ -168,7 +168,7 @@ class AsyncPod:
         output_limit: int | None = None,
     ) -> None:
         """Copy a file or directory out of the container, in the same way as `upload`."""
-        paths = os.fspath(source), Path(destination)
+        paths = os.fspath(source), os.fspath(destination)
         await transfers.download(
             await self._runner(),
             *paths,

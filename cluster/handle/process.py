@@ -83,6 +83,8 @@ def spec_of(
     user: str | int | None,
     timeout_s: float | None,
 ) -> Spec:
+    if unset := [name for name, value in (env or {}).items() if value is None]:
+        raise ValueError(f"the variable {unset[0]} is None: leave it out, or pass an empty string")
     return Spec(
         arguments=tuple(pod_specs.arguments(command)),
         env={name: str(value) for name, value in (env or {}).items()},

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+import struct
 import tempfile
 import warnings
 from dataclasses import replace
@@ -19,6 +20,9 @@ from cluster.machinery.status import ApiError
 
 _SHELL_CODES_FROM = 126
 """A shell uses the codes from this one for missing programs and for signals."""
+_MODE_AND_TIME = struct.Struct(">Hq")
+"""Follows the type `F` at the start of a download. A shell sends the type `f` without it."""
+_HEADER_BYTES = 1 + _MODE_AND_TIME.size
 
 
 class _BoundedFile:
@@ -31,7 +35,7 @@ class _BoundedFile:
         self._limit_bytes = process.checked_limit(limit_bytes)
 
     def write(self, data: bytes) -> int:
-        if self._file.tell() + len(data) > self._limit_bytes + 1:  # The first byte is the type.
+        if self._file.tell() + len(data) > self._limit_bytes + _HEADER_BYTES:
             raise process.OutputLimitExceeded(
                 f"the download exceeds {self._limit_bytes} bytes: raise output_limit, whose "
                 "default is half of the free space in TMPDIR"
@@ -90,7 +94,9 @@ async def upload(
     if not source.is_dir():
         if destination.endswith("/"):  # The directory need not exist yet.
             destination += source.name
-        transfer = Transfer("upload", destination, source.name, source.stat().st_mode & 0o777)
+        status = source.stat()
+        mode = status.st_mode & 0o777
+        transfer = Transfer("upload", destination, source.name, mode, mtime_s=int(status.st_mtime))
         with await runner.session.offload(lambda: source.open("rb")) as file:
             await run(runner, transfer, timeout_s, stdin=file)
         return
@@ -105,7 +111,7 @@ async def upload(
 async def download(
     runner: Runner,
     source: str,
-    destination: Path,
+    destination: str,
     timeout_s: float | None,
     *,
     follow_links: bool,
@@ -118,13 +124,23 @@ async def download(
         await runner.session.offload(lambda: _save(received, destination, Path(source).name))
 
 
-def _save(received: IO[bytes], destination: Path, name: str) -> None:
+def _save(received: IO[bytes], destination: str, name: str) -> None:
     received.seek(0)
-    if received.read(1) == b"d":
-        archives.unpack(received, destination)
+    kind = received.read(1)
+    path = Path(destination)
+    if kind == b"d":
+        archives.unpack(received, path)
         return
-    if destination.is_dir():
-        destination /= name
-    destination.parent.mkdir(parents=True, exist_ok=True)
-    with destination.open("wb") as file:
+    if destination.endswith("/") or path.is_dir():
+        path /= name
+    header = received.read(_MODE_AND_TIME.size) if kind == b"F" else b""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if path.is_file() and not os.access(path, os.W_OK):
+        path.unlink()  # An earlier copy may be read-only.
+    # A device, a pipe or the target of a link keeps its own mode.
+    is_regular = not path.is_symlink() and (path.is_file() or not path.exists())
+    if is_regular and len(header) == _MODE_AND_TIME.size:
+        archives.write_file(received, path, *_MODE_AND_TIME.unpack(header))
+        return
+    with path.open("wb") as file:
         shutil.copyfileobj(received, file)

@@ -60,6 +60,8 @@ class Transfer:
     """The name that an uploaded file gets if `path` is a directory."""
     mode: int = 0
     follows_links: bool = False
+    mtime_s: int = 0
+    """The modification time of an uploaded file, or 0 for the current time."""
 
     def shell_arguments(self) -> list[str]:
         path = posixpath.join(".", self.path)  # A relative path must not look like an option.

@@ -56,15 +56,21 @@ def _dispatch(transfer: Json, stdin: IO[bytes], stdout: IO[bytes]) -> None:
             if os.path.isdir(path):
                 path = os.path.join(path, transfer["name"])
             _write(path, stdin, transfer["mode"])
+            if transfer["mtime_s"] and os.path.isfile(path):
+                with contextlib.suppress(PermissionError):  # `_write` has reported the owner.
+                    os.utime(path, (transfer["mtime_s"], transfer["mtime_s"]))
         case "unpack":
             _unpack(path, stdin)
         case "download" if os.path.isdir(path):
             stdout.write(b"d")
             pack(path, stdout, _report, follows_links=transfer["follows_links"])
         case "download":
-            if not stat.S_ISREG(os.stat(path).st_mode):  # It may block, or have no end.
+            status = os.stat(path)
+            if not stat.S_ISREG(status.st_mode):  # It may block, or have no end.
                 raise OSError(errno.EINVAL, "neither a regular file nor a directory", path)
-            stdout.write(b"f")
+            stdout.write(b"F")
+            stdout.write(stat.S_IMODE(status.st_mode).to_bytes(2))
+            stdout.write(int(status.st_mtime).to_bytes(8, signed=True))
             _read(path, stdout)
 
 
