@@ -7,6 +7,7 @@ import os
 import shutil
 import tarfile
 import warnings
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -79,9 +80,11 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, directory: Path)
 
 def write_file(source: IO[bytes], path: Path, mode: int, mtime_s: float) -> None:
     """Write a file with its untrusted mode and modification time, as far as they can be set."""
-    with path.open("wb") as target:
-        with contextlib.suppress(PermissionError):  # An existing file may belong to another user.
-            path.chmod(mode & 0o755)
+    mode = mode & 0o755 | 0o400
+    with contextlib.suppress(FileNotFoundError, PermissionError):  # It may be another user's file.
+        # An earlier copy may be read-only, and must not become available to more users.
+        path.chmod(mode & (path.stat().st_mode | 0o700) | 0o200)
+    with open(path, "wb", opener=partial(os.open, mode=mode)) as target:
         shutil.copyfileobj(source, target)
     with contextlib.suppress(PermissionError, OverflowError, ValueError):
         os.utime(path, (mtime_s, mtime_s))

@@ -21,6 +21,7 @@ from cluster.handle import (
     diagnostics,
     manifests,
     owners,
+    pod_logs,
     pod_specs,
     service_address,
     waits,
@@ -361,7 +362,7 @@ class AsyncCluster:
         """Return a container's log, or only its last `tail` lines. Raises ApiError."""
         target = await self.pod(pod, namespace, container=container)._target()
         return await self._call(
-            lambda client: diagnostics.read_log(client, *target, tail=tail, previous=previous)
+            lambda client: pod_logs.read(client, target, tail=tail, previous=previous)
         )
 
     async def describe(self, namespace: str = "default") -> str:

@@ -193,7 +193,7 @@ class AsyncPod:
         target, rest = await self._target(), b""
         pod = await self._ask_api(self._tracked.pinned)
         followed_id = pod_specs.running_id(pod.latest, self._container)
-        follower = pod_logs.LogFollower(target, tail)
+        follower = pod_logs.LogFollower(target, followed_id, tail)
         async with self._session.enter(lambda _: contextlib.aclosing(follower)):
             while chunk := await self._ask_node(pod, follower.read):
                 *lines, rest = (rest + chunk).split(b"\n")

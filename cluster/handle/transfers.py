@@ -135,8 +135,6 @@ def _save(received: IO[bytes], destination: str, name: str) -> None:
         path /= name
     header = received.read(_MODE_AND_TIME.size) if kind == b"F" else b""
     path.parent.mkdir(parents=True, exist_ok=True)
-    if path.is_file() and not os.access(path, os.W_OK):
-        path.unlink()  # An earlier copy may be read-only.
     # A device, a pipe or the target of a link keeps its own mode.
     is_regular = not path.is_symlink() and (path.is_file() or not path.exists())
     if is_regular and len(header) == _MODE_AND_TIME.size:

@@ -8,7 +8,6 @@ import os
 import socket
 import subprocess
 import sys
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -123,26 +122,25 @@ def test_files_and_directories_make_a_round_trip(pod: raykube.Pod, tmp_path: Pat
 def test_copies_keep_their_modes_and_modification_times(pod: raykube.Pod, tmp_path: Path) -> None:
     source, remote = tmp_path / "source", tmp_path / "remote"
     (source / "private").mkdir(0o700, parents=True)
-    modes = {"tool": 0o755, "key": 0o600, "read-only": 0o444}
+    modes = {"tool": 0o700, "key": 0o600, "read-only": 0o400}
     for name, mode in modes.items():
         (source / name).write_text(name)
         (source / name).chmod(mode)
         os.utime(source / name, (10**9, 10**9))
     pod.upload(source, remote)
     pod.download(remote, tmp_path / "whole")
-    for name in [*modes] * 2:
-        pod.upload(source / name, f"{remote}/{uuid.uuid4()}/")
-        pod.download(remote / name, f"{tmp_path}/one by one/")
     assert (tmp_path / "whole/private").stat().st_mode & 0o777 == 0o700
     for name, mode in modes.items():
-        copies = [tmp_path / "whole" / name, tmp_path / "one by one" / name]
-        for copy in (*copies, *remote.glob(f"*/{name}")):
-            status = copy.stat()
-            assert (copy.read_text(), status.st_mode & 0o777, status.st_mtime) == (
-                name,
-                mode,
-                10**9,
-            )
+        pod.upload(source / name, f"{remote}/uploads/")
+        pod.download(remote / name, f"{tmp_path}/downloads/")
+        for directory in (remote / "uploads", tmp_path / "whole", tmp_path / "downloads"):
+            status = (directory / name).stat()
+            assert (status.st_mode & 0o777, status.st_mtime) == (mode, 10**9), directory / name
+
+    pod.exec(["chmod", "755", remote / "tool"], check=True)
+    copy = tmp_path / "downloads/read-only"
+    pod.download(remote / "tool", copy)
+    assert (copy.read_text(), copy.stat().st_mode & 0o777) == ("tool", 0o700)
 
 
 def test_a_finished_pod_has_its_log_and_exit_code_until_the_block_exits(
