@@ -43,6 +43,10 @@ StandardOutput=journal+console
 END
 
 mv "$output/environment" opt/raykube
+if [ -d "$output/nodejs" ]; then
+  mv "$output/nodejs" usr/lib
+  ln -s ../lib/nodejs/bin/node usr/bin
+fi
 # Bytecode does not depend on the architecture, and an emulated CPU compiles slowly.
 "$HOST_PYTHON" -m compileall -qq -x '/(tests?|rllib|serve|data|train|tune|llm)/' -s . -p / \
   ./usr/lib/python3.11 ./opt/raykube || true

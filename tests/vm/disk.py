@@ -14,6 +14,7 @@ from pathlib import Path
 
 from actors import user_directories
 from actors.files import locked
+from cluster.lifecycle.clients import sources
 from cluster.machinery.release import GO_ARCHITECTURES
 
 PROJECT = Path(__file__).parents[2]
@@ -22,18 +23,19 @@ CHECKOUT = "/srv/raykube"
 _PACKAGES = """
     ?essential mawk passwd netbase ca-certificates openssh-server
     systemd-sysv dbus dbus-user-session libpam-systemd udev kmod apparmor
-    procps iproute2 e2fsprogs curl uidmap python3 nodejs busybox-static
+    procps iproute2 e2fsprogs curl uidmap python3 libstdc++6 busybox-static
     containerd runc docker.io containernetworking-plugins docker-registry
     nfs-kernel-server nftables iptables slirp4netns haproxy proot
 """
 _TEST_TOOLS = ("pytest", "pytest-timeout", "pytest-xdist", "hypothesis")
 _BUILD = Path(__file__).with_name("build.sh")
+_SETTINGS = PROJECT / "pyproject.toml"
 _LOCK = PROJECT / "requirements-dev.lock"
 
 
 def debian(architecture: str) -> Path:
     """Return the directory with `disk`, `kernel` and `initrd`, and build it if needed."""
-    recipe = b"".join(path.read_bytes() for path in (Path(__file__), _BUILD, _LOCK))
+    recipe = b"".join(path.read_bytes() for path in (Path(__file__), _BUILD, _LOCK, _SETTINGS))
     cache = user_directories.cache() / f"guests-{architecture}"
     cache.mkdir(parents=True, exist_ok=True)
     directory = cache / hashlib.sha256(recipe).hexdigest()[:12]
@@ -43,6 +45,8 @@ def debian(architecture: str) -> Path:
             for outdated in cache.iterdir():
                 shutil.rmtree(outdated)
             _install_environment(architecture, cache / "new/environment")
+            if architecture == os.uname().machine:
+                _install_node(cache / "new/nodejs")
             _install_debian(architecture, cache / "new")
             (cache / "new").rename(directory)
     return directory
@@ -50,7 +54,7 @@ def debian(architecture: str) -> Path:
 
 def _install_environment(architecture: str, directory: Path) -> None:
     """Write a virtual environment for the guest's Python, in which the checkout is installed."""
-    project = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads(_SETTINGS.read_text())["project"]
     packages = directory / "lib/python3.11/site-packages"
     platform = ("--python-version=3.11", f"--python-platform={architecture}-manylinux_2_36")
     options = (*platform, f"--target={packages}", f"--constraint={_LOCK}", "--link-mode=copy")
@@ -74,6 +78,12 @@ def _install_environment(architecture: str, directory: Path) -> None:
         script = f"from {module} import {function}\nraise SystemExit({function}())\n"
         (directory / "bin" / name).write_text(f"#!/opt/raykube/bin/python\n{script}")
         (directory / "bin" / name).chmod(0o755)
+
+
+def _install_node(directory: Path) -> None:
+    """Unpack conda-forge's Node.js. Debian's has libuv 1.44, which cannot read cgroup v2."""
+    with tempfile.TemporaryDirectory(dir=directory.parent) as downloads:
+        sources.install_conda_package("nodejs=22", directory, Path(downloads))
 
 
 def _install_debian(architecture: str, output: Path) -> None:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vm import disk
+from vm.monitor import Monitor, constant_skew
 
 _WITH_KVM = ("-accel", "kvm", "-cpu", "host", "-smp", "2")
 _EMULATED = ("-accel", "tcg", "-icount", "shift=0")
@@ -40,6 +41,7 @@ class Guest:
 
     def __init__(self, parent: Path, number: int, options: Options) -> None:
         self.address = f"10.77.0.{number}"
+        self.architecture = options.architecture
         self._number = number
         self._options = options
         self._directory = parent / str(number)
@@ -52,9 +54,12 @@ class Guest:
             ["setpriv", "--pdeathsig=KILL", *self._machine_arguments(), *self._network_arguments()],
             cwd=self._directory,
             stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            bufsize=0,
+            stdout=subprocess.PIPE,
         )
+        assert self._qemu.stdin is not None
+        assert self._qemu.stdout is not None
+        self.monitor = Monitor(self._qemu.stdin, self._qemu.stdout)
+        self.monitor.execute("qmp_capabilities")
 
     def login(self, account: str, *command: str) -> list[str]:
         """Return the host's command that runs `command`, or else a shell, in the checkout."""
@@ -81,8 +86,7 @@ class Guest:
 
     def reset(self) -> None:
         """Press the reset button, which loses all unwritten data, and wait for the boot."""
-        assert self._qemu.stdin is not None
-        self._qemu.stdin.write(b"system_reset\n")
+        self.monitor.execute("system_reset")
         self._boots += 1
         self.wait_for_boot()
 
@@ -122,7 +126,7 @@ class Guest:
             *(f"qemu-system-{architecture}", "-nodefaults", "-machine", board),
             *(_WITH_KVM if has_kvm else (*_EMULATED, "-cpu", cpu)),
             *("-m", self._options.memory, "-device", "virtio-rng-pci"),
-            *("-display", "none", "-monitor", "stdio", "-serial", "file:console"),
+            *("-display", "none", "-qmp", "stdio", "-serial", "file:console"),
             *("-rtc", time.strftime("clock=vm,base=%Y-%m-%dT%H:%M:%S", start)),
             *("-kernel", "debian/kernel", "-initrd", "debian/initrd", "-append", kernel),
             *("-drive", "file=debian/disk,if=virtio,format=raw,snapshot=on"),
@@ -153,6 +157,9 @@ def booted(*options: Options) -> Iterator[list[Guest]]:
             stack.enter_context(contextlib.closing(Guest(directory, number, each)))
             for number, each in enumerate(options, 1)
         ]
+        if len(guests) == 2:
+            skew_s = options[1].clock_offset_s - options[0].clock_offset_s
+            stack.enter_context(constant_skew(guests[0].monitor, guests[1].monitor, skew_s))
         for guest in guests:
             guest.wait_for_boot()
         yield guests
