@@ -13,7 +13,7 @@ from cluster.machinery.meta import Object
 IMAGE = "hello:1"
 WAIT_S = 900
 IDLE = ["busybox", "sleep", "inf"]
-WGET = "busybox wget -T 10 -qO-"
+WGET = "busybox timeout 10 busybox wget -qO-"  # The option -T crashes Debian's static BusyBox.
 
 
 def deploy(kube: raykube.Cluster) -> None:
