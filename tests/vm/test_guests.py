@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import secrets
@@ -27,31 +28,54 @@ STEPS = "python tests/vm/steps.py"
 SKEW_S = 180
 
 
-@pytest.fixture(params=[X86, ARM])
+@pytest.fixture(scope="class", params=[X86, ARM])
 def guest(request: pytest.FixtureRequest) -> Iterator[Guest]:
     with booted(Options(request.param, has_nfs_home=True)) as (only,):
         yield only
 
 
-def test_root_serves_both_families_and_programs_see_their_memory_limit(guest: Guest) -> None:
-    guest.run("root", f"{UP} {DUAL_STACK}")
-    assert "from [fd00:10:96:" in guest.run("root", f"{STEPS} deploy fetch_page")
-    if guest.architecture == os.uname().machine:  # Only that disk has Node.js.
-        assert f"sees {256 << 20}" in guest.run("root", f"{STEPS} show_memory_limit")
+class TestOneGuest:
+    """These tests share a guest, because an emulated boot takes minutes."""
+
+    def test_root_serves_both_families_and_programs_see_their_memory_limit(
+        self, guest: Guest
+    ) -> None:
+        with _finally(guest, "root", "raykube down"):
+            guest.run("root", f"{UP} {DUAL_STACK}")
+            assert "from [fd00:10:96:" in guest.run("root", f"{STEPS} deploy fetch_page")
+            if guest.architecture == os.uname().machine:  # Only that disk has Node.js.
+                assert f"sees {256 << 20}" in guest.run("root", f"{STEPS} show_memory_limit")
+
+    def test_a_users_cluster_on_an_nfs_home_serves_after_a_logout(self, guest: Guest) -> None:
+        with _finally(guest, "user", "raykube down"):
+            assert "logout" not in guest.run("user", f"{UP}; {STEPS} deploy")
+            is_logged_in = "loginctl show-user user | grep -q State=active"
+            guest.run("root", f"while {is_logged_in}; do sleep 1; done")
+            guest.run("root", "sleep 15")  # logind waits for UserStopDelaySec, which is 10 s.
+            assert "from hello" in guest.run("user", f"{STEPS} fetch_page")
+
+    def test_without_namespaces_an_image_serves_and_up_warns_about_a_logout(
+        self, guest: Guest
+    ) -> None:
+        limit = "user.max_user_namespaces"
+        home = "export RAYKUBE_HOME=/var/tmp/rk"
+        original = guest.run("root", f"sysctl -n {limit}").strip()
+        guest.run("root", f"sysctl {limit}=0; rm /usr/bin/proot")
+        with (
+            _finally(guest, "root", f"sysctl {limit}={original}"),
+            _finally(guest, "user", f"{home}; raykube down"),
+        ):
+            output = guest.run("user", f"{home}; {UP}; {STEPS} deploy fetch_page")
+            for text in ("no isolation", "enable-linger", "from hello"):
+                assert text in output
 
 
-def test_a_users_cluster_on_an_nfs_home_serves_after_a_logout(guest: Guest) -> None:
-    assert "logout" not in guest.run("user", f"{UP}; {STEPS} deploy")
-    guest.run("root", "while loginctl show-user user | grep -q State=active; do sleep 1; done")
-    guest.run("root", "sleep 15")  # logind waits for UserStopDelaySec, which is 10 s.
-    assert "from hello" in guest.run("user", f"{STEPS} fetch_page")
-
-
-def test_without_namespaces_an_image_serves_and_up_warns_about_a_logout(guest: Guest) -> None:
-    guest.run("root", "sysctl user.max_user_namespaces=0; rm /usr/bin/proot")
-    output = guest.run("user", f"export RAYKUBE_HOME=/var/tmp/rk; {UP}; {STEPS} deploy fetch_page")
-    for text in ("no isolation", "enable-linger", "from hello"):
-        assert text in output
+@contextlib.contextmanager
+def _finally(guest: Guest, account: str, script: str) -> Iterator[None]:
+    try:
+        yield
+    finally:
+        guest.run(account, script)
 
 
 @pytest.mark.needs("qemu-x86_64")
@@ -97,7 +121,7 @@ def _check_both_nodes_fetch(head: Guest, first_step: str) -> None:
 
 
 def _check_skew(head: Guest, worker: Guest) -> None:
-    """Check the skew as raykube measures it. `status` fails unless every component is ready."""
+    """Check the skew as raykube measures it."""
     output = head.run("root", "raykube status")
     warning = re.search(
         rf"{head.address} is (\d+) s ahead of the clock of {worker.address}", output
