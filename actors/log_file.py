@@ -9,8 +9,8 @@ import os
 SIZE_MAX_BYTES = 16 * 1024 * 1024
 
 
-def log_to_file(path: str) -> None:
-    """Send this process's log records to `path`."""
+def log_to_file(path: str) -> logging.Handler:
+    """Send this process's log records to `path`, until `close_log` gets the result."""
     os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
     handler = logging.handlers.RotatingFileHandler(
         path, maxBytes=SIZE_MAX_BYTES, backupCount=1, delay=False
@@ -21,3 +21,9 @@ def log_to_file(path: str) -> None:
     root = logging.getLogger()
     root.addHandler(handler)
     root.setLevel(os.environ.get("RAYKUBE_LOG_LEVEL", "INFO"))
+    return handler
+
+
+def close_log(handler: logging.Handler) -> None:
+    logging.getLogger().removeHandler(handler)
+    handler.close()

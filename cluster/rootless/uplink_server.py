@@ -24,7 +24,7 @@ import uvloop
 
 from actors import syscalls
 from actors.hosts.child import python_command
-from actors.log_file import log_to_file
+from actors.log_file import close_log, log_to_file
 from actors.seams import system_seams
 from actors.seams.network import SystemNetwork, family_of, is_address
 from actors.tasks import Tasks, wait_for
@@ -56,6 +56,7 @@ class Server:
         self._forwarder: Forwarder | None = None
         self._tunnel: tunnel.Tunnel | None = None
         self._settings: UplinkSettings | None = None
+        self._log_handler: logging.Handler | None = None
         self._configuring, self._slots = asyncio.Lock(), asyncio.Semaphore(_REQUESTS_MAX)
         self._handlers: dict[str, Callable[..., Awaitable[Any]]] = {
             "status": self._status,
@@ -150,9 +151,14 @@ class Server:
                 connection.send(json.dumps({"value": value}).encode())
 
     async def _close_ports(self) -> None:
+        """Release the ports and the log file of a stopped cluster, until the next `configure`."""
         async with self._configuring:
             if self._forwarder is not None:
                 await self._forwarder.close_ports()
+            # NFS cannot remove a directory with an open file, so `raykube down` would fail.
+            if self._log_handler is not None:
+                close_log(self._log_handler)
+                self._log_handler = None
 
     def _inside_socket(self, family: int, kind: int) -> socket.socket:
         return self._inside.submit(socket.socket, family, kind).result()
@@ -173,8 +179,8 @@ class Server:
         """Apply new settings. Connections that are being relayed stay open."""
         settings = UplinkSettings(**fields)
         async with self._configuring:
-            if self._settings is None:
-                log_to_file(settings.log_file)
+            if self._log_handler is None:
+                self._log_handler = log_to_file(settings.log_file)
             self._settings = settings
             if settings.tunnel_endpoint:
                 self._open_tunnel(tunnel.parse_endpoint(settings.tunnel_endpoint))
