@@ -132,8 +132,8 @@ def test_copies_keep_their_modes_and_modification_times(pod: raykube.Pod, tmp_pa
     assert (tmp_path / "whole/private").stat().st_mode & 0o777 == 0o700
     for name, mode in modes.items():
         pod.upload(source / name, f"{remote}/uploads/")
-        pod.download(remote / name, f"{tmp_path}/downloads/")
-        for directory in (remote / "uploads", tmp_path / "whole", tmp_path / "downloads"):
+        pod.download(remote / "uploads" / name, f"{tmp_path}/downloads/")
+        for directory in (tmp_path / "whole", tmp_path / "downloads"):
             status = (directory / name).stat()
             assert (status.st_mode & 0o777, status.st_mtime) == (mode, 10**9), directory / name
 
