@@ -13,8 +13,10 @@ from cluster.machinery.status import ApiError
 log = logging.getLogger(__name__)
 
 
-async def remove(client: Client, resource: str | Resource, obj: Object, reason: str) -> None:
-    """Delete an object unless it is already gone. Raises a 409 if its name was reused."""
+async def remove(
+    client: Client, resource: str | Resource, obj: Object, reason: str = "no reason given"
+) -> None:
+    """Delete an object unless it is gone, and log `reason`. Raises a 409 if its name was reused."""
     metadata = obj["metadata"]
     try:
         await client.delete(resource, metadata["name"], meta.namespace(obj), uid=metadata["uid"])
