@@ -13,6 +13,7 @@ from cluster.client import Client
 from cluster.client.errors import Unreachable
 from host_simulation.ray_cluster import SimulatedHosts
 from host_simulation.run import Scenario, Simulation
+from host_simulation.world import HOST_GRACE_S
 
 ELASTIC_SEED = 1
 WORKER = "node-1"
@@ -114,7 +115,25 @@ async def drained_host(simulation: Simulation) -> None:
         simulation.violated(f"{left} still run on the draining host")
 
 
+async def lost_host(simulation: Simulation) -> None:
+    """A lost host's reservations must not stay for as long as its node's name is kept."""
+    await simulation.scale(5)
+    await simulation.settle(5)
+    host = simulation.ray.live[-1]
+    simulation.world.lose(host, is_reclaimed=False)
+    await asyncio.sleep(HOST_GRACE_S / 2)
+    if host.allocations:
+        simulation.violated(f"{[*host.allocations]} are left on the lost host")
+
+
 SCENARIOS: dict[str, Scenario] = {
     each.__name__: each
-    for each in (failed_list, concurrent_taint, failed_release, failed_cleanup, drained_host)
+    for each in (
+        failed_list,
+        concurrent_taint,
+        failed_release,
+        failed_cleanup,
+        drained_host,
+        lost_host,
+    )
 }

@@ -31,6 +31,8 @@ class MachineNodes(MachinesController):
     def __init__(self, context: CloudContext) -> None:
         super().__init__(context)
         self._away = Away()
+        self._released: set[str] = set()
+        """The nodes whose host is missing, and whose reservations have been removed."""
 
     def watches(self) -> Sequence[Watch]:
         return [Watch(kind, lambda _obj: ()) for kind in ("nodes", VOLUMES)]
@@ -47,9 +49,10 @@ class MachineNodes(MachinesController):
                 return min(RETURN_S, cluster.machine_grace_period_s or RETURN_S)
             return RETURN_S
 
-        for name in self._away.lost(away(picture), self.clock.now(), reserved_s):
-            # The actor is removed last, because it is the reason to repeat a failed release.
-            await self._hosts.release_all(cluster.name, name)
+        live = {host.pin for host in survey.live}
+        missing = [name for name in away(picture) if nodes[name] not in live]
+        await self._release_reservations(missing)
+        for name in self._away.lost(missing, self.clock.now(), reserved_s):
             await self._remove_actor(name, f"its host has been gone for {reserved_s(name):.0f} s")
         hosts = survey.schedulable
         if cluster.is_elastic:  # The autoscaler adds the other hosts' nodes when pods need them.
@@ -66,6 +69,14 @@ class MachineNodes(MachinesController):
                 nodes[name] = machine.pin
         if failures:
             raise CloudError(f"failed to start a node on these hosts: {'; '.join(failures)}")
+
+    async def _release_reservations(self, missing: Sequence[str]) -> None:
+        """Remove the groups of lost hosts, which would stay pending even after a host's return."""
+        self._released.intersection_update(missing)
+        for name in missing:
+            if name not in self._released:
+                await self._hosts.release_all(self._growth.spec.name, name)
+                self._released.add(name)
 
 
 class Away:
