@@ -1,7 +1,7 @@
 """Reads a process's state and command line from /proc.
 
-Both files hold arbitrary bytes. Even a valid name can be invalid UTF-8 there, because Linux cuts it
-at 15 bytes. Every container's shim imports this module, so it imports only `os`.
+These files hold arbitrary bytes. Even a valid name can be invalid UTF-8 there, because Linux cuts
+it at 15 bytes. Every container's shim imports this module, so it imports only `os`.
 """
 
 from __future__ import annotations
@@ -97,6 +97,14 @@ def read_stat(path: str, directory: int | None = None) -> Stat:
     if not content:  # Callers treat a process without a state like one that is gone.
         raise ProcessLookupError(f"{path} is empty")
     return Stat(content)
+
+
+def read_status(path: str | bytes) -> dict[bytes, bytes]:
+    """Read a `status` file, and return each field's value without its margins. Raises OSError."""
+    with open(path, "rb") as file:
+        # Linux escapes a newline in a process's name, but no other line separator.
+        lines = [line.partition(b":") for line in file.read().split(b"\n")]
+    return {name: value.strip() for name, _, value in lines}
 
 
 def command(pid: int | str) -> list[str]:

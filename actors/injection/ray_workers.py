@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from actors import process_files
 from actors.errors import ActorError
 from actors.injection import process_faults
 
@@ -61,7 +62,7 @@ def pause(pids: Sequence[int], for_s: float, fault_id: str) -> list[int]:
     while len(stopped) < len(pids) and time.monotonic() < deadline_s:
         for pid in pids:
             with contextlib.suppress(OSError):
-                if b"\nState:\tT" in Path(f"/proc/{pid}/status").read_bytes():
+                if process_files.read_status(f"/proc/{pid}/status")[b"State"].startswith(b"T"):
                     stopped.add(pid)
         time.sleep(0.01)
     return sorted(stopped)

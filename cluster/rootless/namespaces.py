@@ -6,7 +6,6 @@ import contextlib
 import errno
 import json
 import os
-import re
 import secrets
 import shutil
 import signal
@@ -18,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from actors import state_files
+from actors import process_files, state_files
 from cluster.engine.records import Process
 from cluster.engine.system import linux
 
@@ -101,9 +100,9 @@ class Namespaces:
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):  # The process has exited, or is another user's.
                 if os.readlink(process / "ns/pid") == namespace:
-                    status = (process / "status").read_bytes()
-                    if match := re.search(rb"^NSpid:.*\t(\d+)$", status, re.MULTILINE):
-                        pids[match[1].decode()] = int(process.name)
+                    status = process_files.read_status(f"{process}/status")
+                    if own_pids := status.get(b"NSpid", b"").split():
+                        pids[own_pids[-1].decode()] = int(process.name)
         return pids
 
     def environment(self) -> dict[str, str]:

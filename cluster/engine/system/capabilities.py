@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterable
 
+from actors import process_files
 from cluster.engine.system import linux
 
 _ALL = """
@@ -48,8 +49,7 @@ def mask_of(names: Iterable[str]) -> int:
 
 def available() -> frozenset[str]:
     """Return this process's capability bounding set, which is the most a container can have."""
-    with open("/proc/self/status", encoding="utf-8", errors="surrogateescape") as file:
-        mask = next(int(line.split()[1], 16) for line in file if line.startswith("CapBnd:"))
+    mask = int(process_files.read_status("/proc/self/status")[b"CapBnd"], 16)
     return frozenset(name for number, name in enumerate(NAMES) if mask >> number & 1)
 
 

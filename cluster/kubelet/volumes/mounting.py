@@ -7,7 +7,7 @@ import os
 import subprocess
 from collections.abc import Iterable, Sequence
 
-from actors import state_files
+from actors import process_files, state_files
 from cluster.engine.system import capabilities, host_mounts, linux
 from cluster.engine.system.host import find_program
 
@@ -131,9 +131,8 @@ def mount_image(image: str, target: str) -> None:
 
 def can_grow_mounted() -> bool:
     """Whether this process has CAP_SYS_RESOURCE, which online resizing requires."""
-    with open("/proc/self/status", encoding="utf-8", errors="replace") as file:
-        line = next(line for line in file if line.startswith("CapEff:"))
-    return bool(int(line.split()[1], 16) >> _CAP_SYS_RESOURCE & 1)
+    effective = int(process_files.read_status("/proc/self/status")[b"CapEff"], 16)
+    return bool(effective >> _CAP_SYS_RESOURCE & 1)
 
 
 def formatted_bytes(image: str) -> int:
