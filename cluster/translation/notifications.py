@@ -11,15 +11,21 @@ import struct
 from collections.abc import Callable, Generator
 from typing import NamedTuple, TypeVar
 
+from actors import process_files
 from cluster.translation import sockets
 from cluster.translation.addresses import Address
 
 RECEIVE, SEND, _ID_VALID, _ADD_DESCRIPTOR = 0xC0502100, 0xC0182101, 0x40082102, 0x40182103
 _SET_FLAGS, _SYNC_WAKE_UP = 0x40082104, 1
-_NOTIFICATION = struct.Struct("QIIiIQ6Q")
-NOTIFICATION_BYTES = _NOTIFICATION.size
+NOTIFICATION = struct.Struct("QI4xi12x6q")
+"""A notification's ID, thread and call number, and then the call's arguments."""
+RESPONSE = struct.Struct("QqiI")
+"""A notification's ID, and then the call's result, its negative error number and flags."""
+_ADDITION = struct.Struct("QIIII")
+NOTIFICATION_BYTES = NOTIFICATION.size
 CONTINUE, _SET_DESCRIPTOR = 1, 1
 _ERESTARTSYS = 512
+_WORD = (1 << 64) - 1
 
 
 class Wait(NamedTuple):
@@ -36,9 +42,9 @@ Result = int | None
 Handler = Callable[["Call"], Result]
 
 
-def wake_on_callers_cpu(listener: int) -> None:
+def wake_on_callers_cpu(listener: int, *, is_enabled: bool = True) -> None:
     with contextlib.suppress(OSError):  # This optimization needs Linux 6.6.
-        fcntl.ioctl(listener, _SET_FLAGS, _SYNC_WAKE_UP)
+        fcntl.ioctl(listener, _SET_FLAGS, _SYNC_WAKE_UP if is_enabled else 0)
 
 
 def receive(listener: int) -> bytes:
@@ -55,14 +61,15 @@ def add_descriptor(
     during that step, the caller gets the result 0 without a descriptor.
     """
     mode = 0 if number is None else _SET_DESCRIPTOR
-    request = bytearray(struct.pack("QIIII", call_id, mode, source, number or 0, flags))
-    return int(fcntl.ioctl(listener, _ADD_DESCRIPTOR, request))
+    request = bytearray(_ADDITION.pack(call_id, mode, source, number or 0, flags))
+    return fcntl.ioctl(listener, _ADD_DESCRIPTOR, request)
 
 
 class Call:
     def __init__(self, listener: int, notification: bytes) -> None:
-        fields: tuple[int, ...] = _NOTIFICATION.unpack(notification)
-        self._id, self.thread, _, self.number, _, _, *self.arguments = fields
+        fields: tuple[int, ...] = NOTIFICATION.unpack(notification)
+        self._id, self.thread, self.number = fields[:3]
+        self.arguments = [each & _WORD for each in fields[3:]]
         self._listener, self._memory = listener, -1
         self._pending_signals = 0
 
@@ -78,7 +85,7 @@ class Call:
         if self._memory >= 0:
             os.close(self._memory)
         flags = CONTINUE if result is None else 0
-        response = struct.pack("QqiI", self._id, result or 0, -error, flags)
+        response = RESPONSE.pack(self._id, result or 0, -error, flags)
         with contextlib.suppress(FileNotFoundError):  # The caller was killed.
             fcntl.ioctl(self._listener, SEND, response)
 
@@ -93,8 +100,7 @@ class Call:
     def check_signals(self) -> None:
         """Raise OSError if a signal should interrupt this call. The kernel defers such signals."""
         self.check_waiting()
-        with open(f"/proc/{self.thread}/status", "rb") as file:
-            status = dict(line.split(b":", 1) for line in file)
+        status = process_files.read_status(f"/proc/{self.thread}/status")
         unblocked = ~int(status[b"SigBlk"], 16)
         shared = int(status[b"ShdPnd"], 16) & unblocked
         if int(status[b"SigPnd"], 16) & unblocked or (shared and int(status[b"Threads"]) == 1):

@@ -30,9 +30,9 @@ from cluster.engine.executors.bundle import Json
 from cluster.engine.images import layer_stack
 from cluster.engine.images.local import UnpackedImage
 from cluster.engine.interface.containers import ContainerSpec, Mount, RuntimeFailure
-from cluster.engine.system import capabilities, devices, directories, id_maps
+from cluster.engine.system import capabilities, devices, directories, id_maps, owner_marks
 from cluster.engine.system.host import kernel_version
-from cluster.engine.tracing import availability
+from cluster.engine.tracing import availability, path_cache
 
 _EMULATE_USERS = "raykube.dev/emulate-users"
 _OPEN_FILES = 1 << 20
@@ -86,6 +86,9 @@ def write(
                 proot.adapt_root(root)
         else:
             spec = _create_root(folder, spec, record, image_volumes)
+            if placement.emulates_ids and "layers" in record:
+                path_cache.create_stamp(folder)
+                owner_marks.create_table(folder, record["layers"])
     except OSError as error:
         remove(folder)
         raise RuntimeFailure("CreateContainerError", str(error)) from None

@@ -26,8 +26,11 @@ from cluster.engine.system import (
     seccomp,
     terminal,
 )
+from cluster.engine.system.owner_marks import OwnerMarks
 from cluster.engine.tracing import filters, id_calls, listener, tracer, workers
 from cluster.engine.tracing.file_calls import FileCalls
+from cluster.engine.tracing.marked_view import MarkedView
+from cluster.engine.tracing.path_cache import PathCache
 from cluster.engine.tracing.views import View
 
 
@@ -65,7 +68,11 @@ def emulate_ids(bundle: Bundle, process: Json, host: HostHandles) -> HostHandles
     """Start a tracer for the next child process, if the container needs emulated users."""
     if not bundle.record.get("emulates_ids"):
         return host
-    view = View(mount["destination"] for mount in bundle.config["mounts"])
+    mount_points = [mount["destination"] for mount in bundle.config["mounts"]]
+    if marks := OwnerMarks.load(bundle.folder):
+        view: View = MarkedView(mount_points, marks, PathCache(bundle.folder))
+    else:
+        view = View(mount_points)
     handlers = id_calls.HANDLERS | view.handlers() | FileCalls(view).handlers()
     notified = listener.Listener(translates=False) if listener.is_supported() else None
     sources = [mount["source"] for mount in bundle.config["mounts"]]

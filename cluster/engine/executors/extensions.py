@@ -20,6 +20,7 @@ from typing import NamedTuple, NoReturn
 from cluster.engine.executors import transfers
 from cluster.engine.executors.bundle import Json
 from cluster.engine.system import linux, terminal
+from cluster.engine.tracing.marked_view import UntracedLinks
 
 KEY = "raykube"
 """The key of `Extensions` in a `process` section. Such a section is never written to a file."""
@@ -33,12 +34,17 @@ class Extensions(NamedTuple):
     transfer: Json | None = None
     status_pipe: int | None = None
     """If set, the command gets a reaper, which writes the command's wait status here."""
+    links: UntracedLinks | None = None
+    """Is set if the container's tracers must know of the links that a transfer creates."""
 
 
 def descriptors(process: Json) -> list[int]:
     """Return the descriptors that must stay open for `apply`."""
-    pipe = process.get(KEY, Extensions()).status_pipe
-    return [] if pipe is None else [pipe]
+    extensions: Extensions = process.get(KEY, Extensions())
+    kept = [] if extensions.status_pipe is None else [extensions.status_pipe]
+    if extensions.links is not None:
+        kept += extensions.links.descriptors
+    return kept
 
 
 def apply(process: Json, env: dict[str, str], report: socket.socket) -> None:
@@ -59,7 +65,8 @@ def apply(process: Json, env: dict[str, str], report: socket.socket) -> None:
         if process["user"]["uid"] != 0:  # An exec would drop them too.
             linux.set_capabilities(0)
         report.close()
-        transfers.run(extensions.transfer)
+        symlink = extensions.links.create if extensions.links else os.symlink
+        transfers.run(extensions.transfer, symlink)
 
 
 def _fork_under_reaper(status_pipe: int, report: socket.socket, *, has_terminal: bool) -> None:

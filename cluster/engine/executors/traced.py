@@ -24,10 +24,9 @@ from cluster.engine.tracing.shared_files import SharedFiles
 from cluster.engine.tracing.socket_calls import SocketCalls
 from cluster.engine.tracing.threads import SCRATCH_BYTES
 from cluster.engine.tracing.translated_view import TranslatedView
+from cluster.engine.tracing.views import Target
 from cluster.translation import socket_lists
 from cluster.translation.pod import place_of
-
-_PATH_STAMP = "paths.stamp"
 
 
 def execute(
@@ -36,7 +35,7 @@ def execute(
     """Start an exec command's `process`, or by default the container itself. Raises OSError."""
     if process is not None:
         return _run(bundle, process, pipes, listener, init_pid(bundle.folder))
-    path_cache.create_stamp(os.path.join(bundle.folder, _PATH_STAMP))
+    path_cache.create_stamp(bundle.folder)
     return _run(bundle, bundle.config["process"], pipes, listener, 0)
 
 
@@ -48,7 +47,7 @@ def _run(
         linux.setns(network)
     shared = SharedFiles(settings, os.path.join(bundle.folder, "copy.lock"))
     socket_list = partial(socket_lists.replacement, bundle.folder)
-    cache = path_cache.PathCache(os.path.join(bundle.folder, _PATH_STAMP))
+    cache = path_cache.PathCache[Target](bundle.folder)
     view = TranslatedView(MountTable(settings), shared, cache, init, socket_list)
     mask = capabilities.mask_of(settings["capabilities"])
     handlers = {

@@ -11,6 +11,7 @@ import errno
 import importlib
 import os
 import stat
+from collections.abc import Callable
 from typing import IO, TYPE_CHECKING, NoReturn
 
 from cluster.engine.executors.bundle import Json
@@ -19,6 +20,7 @@ from cluster.engine.system.tree_archives import CHUNK_BYTES, copy, pack
 if TYPE_CHECKING:
     import tarfile
 
+Symlink = Callable[[str, str], None]
 _STDIN, _STDOUT, _STDERR = 0, 1, 2
 _ERRNO_BASE = 64
 """As in `machinery.node_commands`, which is too large to import into every shim."""
@@ -30,12 +32,12 @@ def preload(transfer: Json) -> None:
         importlib.import_module("tarfile")
 
 
-def run(transfer: Json) -> NoReturn:
+def run(transfer: Json, symlink: Symlink) -> NoReturn:
     """Run a `node_commands.Transfer`, and exit."""
     code = 1
     try:
         with open(_STDIN, "rb") as stdin, open(_STDOUT, "wb", CHUNK_BYTES) as stdout:
-            _dispatch(transfer, stdin, stdout)
+            _dispatch(transfer, stdin, stdout, symlink)
         code = 0
     except Exception as error:
         _report(str(error))
@@ -45,7 +47,7 @@ def run(transfer: Json) -> NoReturn:
         os._exit(code)
 
 
-def _dispatch(transfer: Json, stdin: IO[bytes], stdout: IO[bytes]) -> None:
+def _dispatch(transfer: Json, stdin: IO[bytes], stdout: IO[bytes], symlink: Symlink) -> None:
     path = transfer["path"] or "."
     match transfer["kind"]:
         case "read":
@@ -60,7 +62,7 @@ def _dispatch(transfer: Json, stdin: IO[bytes], stdout: IO[bytes]) -> None:
                 with contextlib.suppress(PermissionError):  # `_write` has reported the owner.
                     os.utime(path, (transfer["mtime_s"], transfer["mtime_s"]))
         case "unpack":
-            _unpack(path, stdin)
+            _unpack(path, stdin, symlink)
         case "download" if os.path.isdir(path):
             stdout.write(b"d")
             pack(path, stdout, _report, follows_links=transfer["follows_links"])
@@ -100,7 +102,7 @@ def _write(path: str, source: IO[bytes], mode: int | None = None) -> None:
         copy(source, file)
 
 
-def _unpack(directory: str, stdin: IO[bytes]) -> None:
+def _unpack(directory: str, stdin: IO[bytes], symlink: Symlink) -> None:
     """Extract the caller's own archive. The caller may write wherever this process can."""
     import tarfile
 
@@ -110,7 +112,7 @@ def _unpack(directory: str, stdin: IO[bytes]) -> None:
         while member := archive.next():
             path = os.path.join(directory, member.name)
             if not member.isdir():
-                _extract(archive, member, path)
+                _extract(archive, member, path, symlink)
             elif not os.path.isdir(path):
                 os.mkdir(path, 0o700)
                 modes[path] = member.mode
@@ -120,11 +122,13 @@ def _unpack(directory: str, stdin: IO[bytes]) -> None:
         os.chmod(path, modes[path])
 
 
-def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, path: str) -> None:
+def _extract(
+    archive: tarfile.TarFile, member: tarfile.TarInfo, path: str, symlink: Symlink
+) -> None:
     with contextlib.suppress(FileNotFoundError):
         os.unlink(path)  # An earlier copy may be read-only, running or a link.
     if member.issym():
-        os.symlink(member.linkname, path)
+        symlink(member.linkname, path)
     elif content := archive.extractfile(member):
         _write(path, content, member.mode)
         os.utime(path, (member.mtime, member.mtime))

@@ -4,7 +4,8 @@
 processes other than the host's root use `fs-SUFFIX`, with one directory for each ID mapping.
 
 A layer is synced before it is published. The disposable file `fs.seal` has a hash of its files'
-metadata, and the layer is unpacked again if a file has changed.
+metadata, and the layer is unpacked again if a file has changed. With a single ID, `fs-single.marks`
+has the layer's `owner_marks`.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from typing import IO, Any, NamedTuple
 from actors import state_files
 from cluster.engine.images.documents import BadImage
 from cluster.engine.images.layers import Bounds, UnpackTotals, unpack
-from cluster.engine.system import id_maps, linux
+from cluster.engine.system import id_maps, linux, owner_marks
 
 BAD_IMAGE = 65
 """The exit code for an image that can never be unpacked."""
@@ -68,6 +69,8 @@ def main() -> None:
             with open(f"{tree}.lock", "wb") as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 totals = _check(job, tree) or _unpack(job, tree, lower, bounds, totals)
+                if id_maps.available().is_single:
+                    owner_marks.index_layer(tree)
             lower.insert(0, tree)
     except (BadImage, OSError) as error:
         print(error)

@@ -21,6 +21,9 @@ from cluster.engine.executors import bundle, extensions, transfers, users
 from cluster.engine.executors.bundle import Bundle, Json, ProgramError
 from cluster.engine.shim.creator import Creator
 from cluster.engine.system import cgroup_membership, descendants, linux, paths
+from cluster.engine.system.owner_marks import OwnerMarks
+from cluster.engine.tracing.marked_view import UntracedLinks
+from cluster.engine.tracing.path_cache import PathCache
 
 _KILLED_CODE = 128 + signal.SIGKILL
 _HOST_COUNTERS = "/proc/vmstat"
@@ -69,13 +72,16 @@ class OwnedCommand:
         """Replace the shell script that emulates the options with the executor's own steps."""
         container = self._container
         status_writer = None
+        links = None
         if options["transfer"] is not None:
             transfers.preload(options["transfer"])
             # The emulation of owners would begin only at an exec.
             container = container._replace(record=container.record | {"emulates_ids": False})
+            if marks := OwnerMarks.load(container.folder):
+                links = UntracedLinks(marks, PathCache(container.folder))
         elif "pid" in container.namespaces:
             self._status_pipe, status_writer = os.pipe()
-        steps = extensions.Extensions(options["cwd"], options["transfer"], status_writer)
+        steps = extensions.Extensions(options["cwd"], options["transfer"], status_writer, links)
         env = [*process["env"], *(f"{name}={value}" for name, value in options["env"].items())]
         return container, process | {
             "args": options["arguments"],

@@ -5,7 +5,8 @@ With a single user ID, the tracer emulates users (`id_calls`) and the owners of 
 `path_calls`, `loader`). It is no security boundary.
 
 The emulation cannot wait until a container first changes its user. Common base images have files of
-other users and groups, such as /etc/shadow, and a filter cannot see which path a `stat` names.
+other users and groups, such as /etc/shadow, and a filter cannot see which path a `stat` names. The
+`marked_view` makes the other paths as cheap as an intercepted call can be.
 
 A seccomp filter limits the tracing to the calls in `call_table`, so I/O runs at full speed. The
 `listener` serves the `stat` family with seccomp notifications. The other calls need ptrace, because

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import NamedTuple
 
 from cluster.engine.tracing.ptrace import IS_X86
@@ -48,7 +48,7 @@ BY_ARCHITECTURE = {
     "epoll_pwait2": (441, 441), "landlock_create_ruleset": (444, 444),
     "landlock_add_rule": (445, 445), "landlock_restrict_self": (446, 446),
     "memfd_secret": (447, 447), "futex_waitv": (449, 449), "cachestat": (451, 451),
-    "mseal": (462, 462),
+    "mseal": (462, 462), "io_uring_setup": (425, 425),
 }  # fmt: skip
 _COLUMN = 0 if IS_X86 else 1
 NUMBERS = {name: each[_COLUMN] for name, each in BY_ARCHITECTURE.items() if each[_COLUMN] >= 0}
@@ -56,8 +56,13 @@ STAT_CALLS = ("newfstatat", "statx", "fstat", "stat", "lstat")
 OPEN_CALLS = ("openat", "open")
 
 
-class Last(Enum):
-    """How a call treats a symbolic link that is the last component of its path."""
+class Last(IntEnum):
+    """How a call treats a symbolic link that is the last component of its path.
+
+    The members are parts of cache keys, and a plain `Enum` computes its hash in Python.
+    """
+
+    __hash__ = int.__hash__
 
     FOLLOW = auto()
     KEEP = auto()
@@ -100,6 +105,9 @@ _BY_SHAPE = {
     "inotify_add_watch": FileArgument(None, 1),
 }
 FILES = {name: shape for names, shape in _BY_SHAPE.items() for name in names.split()}
+FILE_TUPLES = {name: (*shape,) for name, shape in FILES.items()}
+"""The same shapes for the hot paths, because Python unpacks a plain tuple faster."""
+OPEN_FLAGS_AT = {name: FILES[name].following for name in OPEN_CALLS}
 NEW_NAMES = {
     **dict.fromkeys(("rename", "link"), FileArgument(None, 1, Last.ENTRY)),
     **dict.fromkeys(("renameat", "renameat2", "linkat"), FileArgument(2, 3, Last.ENTRY)),

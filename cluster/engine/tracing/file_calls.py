@@ -12,14 +12,13 @@ import stat
 from cluster.engine.system import file_owners
 from cluster.engine.system.file_owners import Ownership
 from cluster.engine.tracing import permissions
-from cluster.engine.tracing.call_table import FILES, NEW_NAMES, Last
+from cluster.engine.tracing.call_table import FILES, NEW_NAMES
 from cluster.engine.tracing.credentials import UNCHANGED
 from cluster.engine.tracing.stat_calls import StatCalls, visible
 from cluster.engine.tracing.threads import Call, Handler, error
-from cluster.engine.tracing.views import Target, View, descriptor_path
+from cluster.engine.tracing.views import EXCLUSIVE, Target, View, descriptor_path
 
 _WRITING = os.O_WRONLY | os.O_RDWR | os.O_TRUNC
-_EXCLUSIVE = os.O_CREAT | os.O_EXCL
 _RECORD = file_owners.ATTRIBUTE_BYTES
 
 
@@ -48,11 +47,8 @@ class FileCalls:
         flags = call.arguments[FILES[call.name].following]
         if call.name == "creat":
             flags = os.O_CREAT | os.O_WRONLY | os.O_TRUNC
-        is_exclusive = flags & _EXCLUSIVE == _EXCLUSIVE
-        last = Last.KEEP if flags & os.O_NOFOLLOW or is_exclusive else None
-        target = self._view.locate(call, last=last)
-        if flags & os.O_DIRECTORY:
-            self._view.on_enter(target)
+        is_exclusive = flags & EXCLUSIVE == EXCLUSIVE
+        target = self._view.locate_for_open(call, flags)
         if flags & os.O_PATH or not flags & (_WRITING | os.O_CREAT):
             self._view.on_open_for_reading(call, target)
             return
@@ -88,6 +84,8 @@ class FileCalls:
     def _create(self, call: Call) -> None:
         target = self._view.locate(call)
         if is_link := call.name.startswith("symlink"):
+            self._view.on_new_name(call)
+        if not call.name.startswith("mkdir"):
             self._view.on_rearrange(call)
         if target.status() is None:
             self._view.check_entry(target)
@@ -100,7 +98,11 @@ class FileCalls:
 
     def _rename(self, call: Call) -> None:
         source, target = self._view.locate(call), self._view.locate(call, NEW_NAMES[call.name])
-        if source.status():
+        self._view.on_new_name(call)
+        status = source.status()
+        if status is None or not stat.S_ISREG(status.st_mode):
+            self._view.on_rearrange(call)
+        if status is not None:
             self._view.check_entry(target, source)
             self._check_write(call, target.parent)
             self._prepare_removal(call, source)
@@ -108,11 +110,12 @@ class FileCalls:
 
     def _link(self, call: Call) -> None:
         source, target = self._view.locate(call), self._view.locate(call, NEW_NAMES[call.name])
+        self._view.on_new_name(call)
         if (status := source.status()) and target.status() is None:
             self._view.check_entry(target, source)
             self._check_write(call, target.parent)
             self._view.change(call, source, status)
-            if stat.S_ISLNK(status.st_mode):
+            if not stat.S_ISREG(status.st_mode):
                 self._view.on_rearrange(call)
 
     def _chmod(self, call: Call) -> int | None:
@@ -223,7 +226,10 @@ class FileCalls:
         return file_owners.real_mode(ownership.mode, is_directory=stat.S_ISDIR(status.st_mode))
 
     def _store(self, target: Target, status: os.stat_result, ownership: Ownership) -> None:
-        if (mode := self._mode_on_disk(ownership, status)) != stat.S_IMODE(status.st_mode):
+        mode = self._mode_on_disk(ownership, status)
+        if ownership != (0, 0, mode):
+            self._view.on_other_owner(target, status)
+        if mode != stat.S_IMODE(status.st_mode):
             os.chmod(target.path, mode)
         if not file_owners.write(target.path, ownership) and mode != ownership.mode:
             os.chmod(target.path, ownership.mode)

@@ -16,24 +16,23 @@ import fcntl
 import os
 import select
 import socket
-import struct
 from collections.abc import Mapping
 from functools import partial
 
 from cluster.engine.tracing import filters, opening, ptrace
-from cluster.engine.tracing.call_table import FILES, NUMBERS, OPEN_CALLS, STAT_CALLS
+from cluster.engine.tracing.call_table import NUMBERS, OPEN_CALLS, OPEN_FLAGS_AT, STAT_CALLS
 from cluster.engine.tracing.handover import Interrupter
 from cluster.engine.tracing.opening import Opener
 from cluster.engine.tracing.threads import Call, Handler, Thread
 from cluster.engine.tracing.views import View
 from cluster.engine.tracing.workers import Workers, start_thread
 from cluster.translation import notifications, seccomp_filter, translator
-from cluster.translation.notifications import CONTINUE, RECEIVE, SEND
+from cluster.translation.notifications import CONTINUE, NOTIFICATION_BYTES, RECEIVE, SEND
 
-_EMPTY = bytes(notifications.NOTIFICATION_BYTES)
-_unpack = struct.Struct("QI4xi12x6q").unpack
-"""Returns a notification's ID, thread and call number, and then the call's arguments."""
-_pack_response = struct.Struct("QqiI").pack
+_SERIES = 64
+"""The number of calls after which the listener checks whether several threads are calling."""
+_unpack = notifications.NOTIFICATION.unpack
+_pack_response = notifications.RESPONSE.pack
 
 
 def is_supported() -> bool:
@@ -105,15 +104,24 @@ class _Server:
         self._handlers |= {NUMBERS[name]: (name, self._open) for name in OPEN_CALLS}
         self._translator = translator_link
         self._interrupter = interrupter
+        self._poller = select.poll()
+        self._poller.register(descriptor, select.POLLIN)
 
     def run(self, workers: Workers | None) -> None:
-        while True:
+        while self._serve_calls(workers):
+            pass
+
+    def _serve_calls(self, workers: Workers | None) -> bool:
+        """Serve a series of calls. Return False once no process is left."""
+        for number in range(_SERIES):
+            # Before `ioctl` accepts a read-only buffer, it raises and discards an exception.
+            notification = bytearray(NOTIFICATION_BYTES)
             try:
-                notification = fcntl.ioctl(self._descriptor, RECEIVE, _EMPTY)
+                fcntl.ioctl(self._descriptor, RECEIVE, notification)
             except (FileNotFoundError, InterruptedError):  # The caller has got a signal.
-                if self._is_unused():
-                    return
-                continue
+                return not self._poll() & select.POLLHUP
+            if not number:
+                self._choose_cpu()
             fields = _unpack(notification)
             thread = self._view.threads.get(fields[1])  # Later, an exec may have taken its ID.
             if fields[2] not in self._handlers:
@@ -122,6 +130,12 @@ class _Server:
                 self._handle(thread, fields)
             else:
                 workers.submit(partial(self._handle, thread, fields))
+        return True
+
+    def _choose_cpu(self) -> None:
+        """Share a lone caller's CPU, but let parallel callers spread over the others."""
+        is_parallel = self._poll() & select.POLLIN
+        notifications.wake_on_callers_cpu(self._descriptor, is_enabled=not is_parallel)
 
     def _handle(self, thread: Thread | None, fields: tuple[int, ...]) -> None:
         result = None
@@ -134,25 +148,25 @@ class _Server:
             response = _pack_response(fields[0], 0, 0, CONTINUE)
         else:
             response = _pack_response(fields[0], result, 0, 0)
-        try:  # noqa: SIM105 - A context manager would add a twentieth to each call's cost.
-            fcntl.ioctl(self._descriptor, SEND, response)
+        try:  # noqa: SIM105 - A context manager would add three Python calls to each call.
+            fcntl.ioctl(self._descriptor, SEND, bytearray(response))
         except FileNotFoundError:  # The caller was killed.
             pass
 
     def _open(self, call: Call) -> int | None:
         opened = opening.open_for(self._view, call)
-        if opened is Opener.KERNEL:
-            return None
-        if opened is Opener.PTRACE:
+        if isinstance(opened, Opener):
+            if opened is Opener.KERNEL:
+                return None
             self._interrupter.interrupt(call.thread)
             return -ptrace.ERESTARTNOINTR
-        flags = call.arguments[FILES[call.name].following] & os.O_CLOEXEC
+        flags = call.arguments[OPEN_FLAGS_AT[call.name]] & os.O_CLOEXEC
         try:
             return notifications.add_descriptor(self._descriptor, call.notification, opened, flags)
         finally:
             os.close(opened)
 
-    def _forward(self, call_id: int, notification: bytes) -> None:
+    def _forward(self, call_id: int, notification: bytearray) -> None:
         assert self._translator is not None
         try:
             self._translator.send(notification, socket.MSG_NOSIGNAL)
@@ -160,7 +174,6 @@ class _Server:
             with contextlib.suppress(FileNotFoundError):
                 fcntl.ioctl(self._descriptor, SEND, _pack_response(call_id, 0, -errno.ENOSYS, 0))
 
-    def _is_unused(self) -> bool:
-        poller = select.poll()
-        poller.register(self._descriptor, select.POLLHUP)
-        return bool(poller.poll(0))
+    def _poll(self) -> int:
+        events = self._poller.poll(0)
+        return events[0][1] if events else 0

@@ -7,7 +7,7 @@ import os
 import stat
 from enum import Enum, auto
 
-from cluster.engine.tracing.call_table import FILES, Last
+from cluster.engine.tracing.call_table import OPEN_FLAGS_AT
 from cluster.engine.tracing.threads import Call
 from cluster.engine.tracing.views import View
 
@@ -27,20 +27,20 @@ def open_for(view: View, call: Call) -> int | Opener:
     """Return a descriptor of the tracer for a call's file, or who opens it. Raises OSError."""
     if view.is_self_confined:  # The tracer would bypass the container's own rules.
         return Opener.PTRACE
-    flags_at = FILES[call.name].following
-    flags = call.integer(flags_at)
-    target = view.locate(call, last=Last.KEEP if flags & os.O_NOFOLLOW else None)
-    if flags & os.O_DIRECTORY:
-        view.on_enter(target)
+    flags_at = OPEN_FLAGS_AT[call.name]
+    flags = call.arguments[flags_at]
+    target = view.locate_for_open(call, flags)
     view.on_open_for_reading(call, target)
-    try:
-        mode = os.stat(target.path, follow_symlinks=target.follows).st_mode
-    except OSError:
-        if call.replaced:
-            raise
-        return Opener.KERNEL
-    if stat.S_IFMT(mode) not in _ORDINARY:
-        return Opener.PTRACE
+    if not target.is_ordinary:
+        try:
+            mode = os.stat(target.path, follow_symlinks=target.follows).st_mode
+        except OSError:
+            if call.replaced:
+                raise
+            return Opener.KERNEL
+        if stat.S_IFMT(mode) not in _ORDINARY:
+            return Opener.PTRACE
+        target.is_ordinary = True
     if not call.replaced:
         return Opener.KERNEL
     flags = int(call.replaced.get(flags_at, flags)) & 0x7FFFFFFF & ~os.O_ASYNC

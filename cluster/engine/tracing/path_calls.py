@@ -29,14 +29,13 @@ class PathCalls:
             "execve execveat": partial(loader.execute, self._view),
             "inotify_add_watch": self._watch,
             "chdir": self._change_directory,
+            "fchdir": self._change_to_descriptor,
             "getcwd": self._get_directory,
             "chroot": self._change_root,
             "uname": self._uname,
             "capget": self._get_capabilities,
             "landlock_restrict_self": self._confine,
         }
-        if self._view.mounts.has_read_only_aliases:
-            groups["fchdir"] = self._change_to_descriptor
         return {name: handler for names, handler in groups.items() for name in names.split()}
 
     def _translate(self, call: Call) -> None:
@@ -72,6 +71,7 @@ class PathCalls:
             call.thread.process.has_read_only_cwd = self._view.is_via_read_only_mount(target)
 
         call.on_success = record
+        self._view.on_change_directory(call)
 
     def _get_directory(self, call: Call) -> int | None:
         on_host = os.readlink(descriptor_path(call.thread, AT_FDCWD))

@@ -12,7 +12,14 @@ from typing import NamedTuple
 
 from cluster.engine.system import file_owners
 from cluster.engine.system.file_owners import Ownership
-from cluster.engine.tracing.call_table import AT_FDCWD, AT_SYMLINK_NOFOLLOW, FILES, NUMBERS
+from cluster.engine.tracing.call_table import (
+    AT_FDCWD,
+    AT_SYMLINK_NOFOLLOW,
+    FILE_TUPLES,
+    FILES,
+    NUMBERS,
+    Last,
+)
 from cluster.engine.tracing.credentials import Credentials
 from cluster.engine.tracing.ptrace import IS_X86
 from cluster.engine.tracing.threads import Call, Handler
@@ -45,6 +52,7 @@ _RESULTS = {
     **{name: (_STAT, FILES[name].following) for name in ("stat", "lstat", "fstat", "newfstatat")},
     "statx": (_STATX, 4),
 }
+_KEEP = Last.KEEP
 _NEWFSTATAT, _STATX_NUMBER = NUMBERS["newfstatat"], NUMBERS["statx"]
 _syscall = ctypes.CDLL(None, use_errno=True).syscall
 
@@ -70,14 +78,21 @@ def _visible(
     return record if len(modes) == 1 else record._replace(mode=stat.S_IMODE(mode))
 
 
-class _Buffer(_thread._local):
-    """The memory for the kernel's result. Each of the tracer's threads has its own."""
+class _Buffer:
+    """The memory for the kernel's result."""
+
+    def __init__(self, layout: _Layout) -> None:
+        self.array = ctypes.create_string_buffer(4 * layout.size)
+        self.pointer = ctypes.byref(self.array)
+        self.words = memoryview(self.array).cast("B").cast("I")
+
+
+class _Buffers(_thread._local):
+    """Each of the tracer's threads has its own buffers."""
 
     def __init__(self) -> None:
-        buffer = ctypes.create_string_buffer(4 * _STATX.size)
-        self.pointer = ctypes.byref(buffer)
-        words = memoryview(buffer).cast("B").cast("I")
-        self.words = {layout.size: words[: layout.size] for layout in (_STAT, _STATX)}
+        self.stat = _Buffer(_STAT)
+        self.statx = _Buffer(_STATX)
 
 
 class StatCalls:
@@ -85,7 +100,7 @@ class StatCalls:
 
     def __init__(self, view: View) -> None:
         self._view = view
-        self._buffer = _Buffer()
+        self._buffers = _Buffers()
         self._corrected: dict[bytes, bytes] = {}
         """The results for files with a record, by the kernel's result.
 
@@ -104,12 +119,22 @@ class StatCalls:
         return None if target.inside is None and not call.replaced else -ctypes.get_errno()
 
     def _correct_if_necessary(self, call: Call) -> int | None:
-        view, thread = self._view, call.thread
-        target = view.locate(call)
+        """Handle a call that names its file by a path. The filter lets the other calls pass."""
+        view, thread, arguments = self._view, call.thread, call.arguments
+        descriptor_at, path_at, last, flags_at = FILE_TUPLES[call.name]
+        directory = AT_FDCWD if descriptor_at is None else call.integer(descriptor_at)
+        path = thread.read_string(arguments[path_at or 0])
+        user = thread.credentials
+        is_root = not (user.uids.effective or user.gids.effective)
+        if not path or (is_root and view.is_plain(thread, directory, path)):
+            return None
+        if flags_at is not None and arguments[flags_at] & AT_SYMLINK_NOFOLLOW:
+            last = _KEEP
+        target = view.resolve(thread, directory, path, last)
         if view.is_uniform or view.has_usual_root(thread):
             record = target.record()
             if record is None:
-                if not (thread.credentials.uids.effective or thread.credentials.gids.effective):
+                if is_root:
                     return None
             elif _is_as_on_disk(record):
                 return None
@@ -124,24 +149,25 @@ class StatCalls:
     def _execute(self, call: Call, target: Target) -> bool:
         """Execute the call in the tracer, and correct its result. Return True on success."""
         layout, address_at = _RESULTS[call.name]
-        pointer = self._buffer.pointer
         flags = 0 if target.follows else AT_SYMLINK_NOFOLLOW
         if layout is _STATX:
             flags |= call.integer(2) & ~AT_SYMLINK_NOFOLLOW
             mask = call.integer(3)
-            failed = _syscall(_STATX_NUMBER, AT_FDCWD, target.path, flags, mask, pointer)
+            buffer = self._buffers.statx
+            failed = _syscall(_STATX_NUMBER, AT_FDCWD, target.path, flags, mask, buffer.pointer)
         else:
-            failed = _syscall(_NEWFSTATAT, AT_FDCWD, target.path, pointer, flags)
+            buffer = self._buffers.stat
+            failed = _syscall(_NEWFSTATAT, AT_FDCWD, target.path, buffer.pointer, flags)
         if failed:
             return False
-        words = self._buffer.words[layout.size]
-        result = self._corrected.get(words.tobytes()) or self._complete(call, target, layout)
+        result = self._corrected.get(buffer.array.raw)
+        if result is None:
+            result = self._complete(call, target, layout, buffer.words)
         call.thread.write(call.arguments[address_at], result)
         return True
 
-    def _complete(self, call: Call, target: Target, layout: _Layout) -> bytes:
+    def _complete(self, call: Call, target: Target, layout: _Layout, words: memoryview) -> bytes:
         """Apply a file's record to the kernel's result, and return the result for the thread."""
-        words = self._buffer.words[layout.size]
         original = words.tobytes()
         has_ctime = layout is not _STATX or words[_STATX_MASK_AT] & _STATX_CTIME
         is_settled = has_ctime and words[layout.changed] < time.time() - _TIMESTAMP_STEP_S

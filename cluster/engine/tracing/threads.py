@@ -12,7 +12,7 @@ from cluster.engine.tracing import ptrace
 from cluster.engine.tracing.credentials import Credentials
 
 PATH_BYTES_MAX = 4096
-_USUAL_PATH_BYTES = 256
+_USUAL_BYTES = 256
 _OPEN_MEMORIES_MAX = 256
 _SLOT_BYTES, _SLOTS = 16 << 10, 512
 SCRATCH_BYTES = 2 * _SLOTS * _SLOT_BYTES
@@ -98,7 +98,12 @@ class Thread:
             raise error(errno.EFAULT) from None
 
     def read_string(self, address: int) -> bytes:
-        text, terminator, _ = self.read_up_to(address, _USUAL_PATH_BYTES).partition(b"\0")
+        process = self.process
+        try:  # Nearly every call has a path, so this avoids the call of `read_up_to`.
+            data = os.pread(process.memory or process.open_memory(self.id), _USUAL_BYTES, address)
+        except OSError:
+            raise error(errno.EFAULT) from None
+        text, terminator, _ = data.partition(b"\0")
         if not terminator:
             text, terminator, _ = self.read_up_to(address, PATH_BYTES_MAX).partition(b"\0")
         if not terminator:

@@ -13,6 +13,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
+from actors import process_files
 from cluster.engine.system import linux
 from cluster.engine.tracing import filters, handover, id_calls, ptrace
 from cluster.engine.tracing.call_table import NUMBERS, OPEN_CALLS, STAT_CALLS
@@ -51,7 +52,8 @@ def trace_next_child(
         linux.prctl(_PR_SET_PTRACER, parent)
     if (tracer := linux.fork()) == 0:
         try:
-            linux.close_files_except(writer, *(listener.descriptors if listener else ()))
+            kept = [*view.descriptors, *(listener.descriptors if listener else ())]
+            linux.close_files_except(writer, *kept)
             os.chdir("/proc")
             sys.meta_path.clear()  # No module must be loaded from the container's files.
             ptrace.seize(parent)
@@ -289,8 +291,7 @@ def _leave(call: Call, result: int) -> None:
 
 def _is_caught(thread: Thread, signal_number: int) -> bool:
     try:
-        with open(b"%d/status" % thread.id, "rb") as file:
-            caught = int(file.read().partition(b"SigCgt:")[2].split()[0], 16)
+        caught = int(process_files.read_status(b"%d/status" % thread.id)[b"SigCgt"], 16)
     except OSError:
         return True
     return bool(caught & 1 << (signal_number - 1))

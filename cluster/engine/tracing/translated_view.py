@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import os
 import re
 import stat
-import struct
 from collections.abc import Callable
 
-from cluster.engine.tracing.call_table import AT_FDCWD, FILES, NUMBERS, Last
+from cluster.engine.tracing import lookups
+from cluster.engine.tracing.call_table import AT_FDCWD, FILES, Last
 from cluster.engine.tracing.mount_table import MountTable
-from cluster.engine.tracing.path_cache import PathCache
+from cluster.engine.tracing.path_cache import KnownPaths, PathCache
 from cluster.engine.tracing.shared_files import SharedFiles
 from cluster.engine.tracing.threads import PATH_BYTES_MAX, Call, Thread, error
 from cluster.engine.tracing.views import (
@@ -37,17 +36,7 @@ The flag has no effect on reads, and the kernel keeps it through dup, fork and e
 """
 _PATH_FLAGS = os.O_CLOEXEC | os.O_DIRECTORY | os.O_NOFOLLOW
 """The only flags that have an effect together with O_PATH."""
-_RESOLVE_NO_SYMLINKS = 4
-_OPEN_HOW = {
-    follows: struct.pack(
-        "3Q", os.O_PATH | (0 if follows else os.O_NOFOLLOW), 0, _RESOLVE_NO_SYMLINKS
-    )
-    for follows in (False, True)
-}
-_OPEN_HOW_BYTES = ctypes.c_size_t(len(_OPEN_HOW[True]))
-_OPENAT2 = NUMBERS["openat2"]
 _FOLLOW, _KEEP = Last.FOLLOW, Last.KEEP
-_syscall = ctypes.CDLL(None, use_errno=True).syscall
 
 
 class TranslatedView(View):
@@ -57,7 +46,7 @@ class TranslatedView(View):
         self,
         mounts: MountTable,
         shared: SharedFiles,
-        cache: PathCache,
+        cache: PathCache[Target],
         init_pid: int,
         socket_list: Callable[[bytes], bytes],
     ) -> None:
@@ -65,6 +54,7 @@ class TranslatedView(View):
         super().__init__(())
         self.mounts, self._shared = mounts, shared
         self._cache = cache
+        self.descriptors = cache.descriptors
         self._root_on_host = mounts.root + b"/"
         self._init_pid, self._socket_list = init_pid, socket_list
 
@@ -72,9 +62,25 @@ class TranslatedView(View):
         self._init_pid = self._init_pid or thread.id
 
     def resolve(self, thread: Thread, directory: int, path: bytes, last: Last) -> Target:
-        follows = last is _FOLLOW or (last is _KEEP and path.endswith(b"/"))
+        known = self._cache.current()
+        root = thread.process.root
+        base = None
+        if path[:1] == b"/":
+            base = b""
+        elif directory == AT_FDCWD:
+            base = known.working_directories.get(thread)
+        # Most paths are known, and then the directory need not be looked up.
+        if (target := known.paths.get((root, base, path, last))) is not None:
+            return target
+        return self._resolve_new(thread, directory, path, last, known)
+
+    def _resolve_new(
+        self, thread: Thread, directory: int, path: bytes, last: Last, known: KnownPaths[Target]
+    ) -> Target:
         base, start = b"", thread.process.root
+        is_cached = True
         if not path.startswith(b"/"):
+            working_directories = known.working_directories  # A change replaces this dict.
             link = descriptor_path(thread, directory)
             base = _directory_on_host(link)
             inside = self.mounts.from_host(base)
@@ -82,13 +88,18 @@ class TranslatedView(View):
             if inside is None or base.endswith(DELETED) or is_too_long:
                 return super().resolve(thread, directory, path, last)
             start = self._opened_path(link, base) or inside
-        key = thread.process.root, start, base, path, follows
-        targets = self._cache.current()
-        if (target := targets.get(key)) is None:
-            visited: list[bytes] = []
-            target = self._resolve_from(thread, start, base, path, follows, visited)
-            if all(each.startswith(self._root_on_host) for each in visited):
-                targets[key] = target
+            # A volume's directory can be renamed from outside, and can have several paths inside.
+            is_cached = base == self.mounts.root + start
+            if is_cached and directory == AT_FDCWD:
+                working_directories[thread] = base
+        key = thread.process.root, base, path, last
+        if is_cached and (target := known.paths.get(key)) is not None:
+            return target
+        follows = last is _FOLLOW or (last is _KEEP and path.endswith(b"/"))
+        visited: list[bytes] = []
+        target = self._resolve_from(thread, start, base, path, follows, visited)
+        if is_cached and all(each.startswith(self._root_on_host) for each in visited):
+            known.paths[key] = target
         return target
 
     def _resolve_from(
@@ -122,10 +133,10 @@ class TranslatedView(View):
         return Target(on_host, follows, inside, on_host != unchanged)
 
     def on_rearrange(self, call: Call) -> None:
-        # Other threads resolve paths while the kernel executes the call, so the second invalidation
-        # is the decisive one. The first is for a tracer that is killed together with its command.
-        self._cache.invalidate()
-        call.on_exit = self._cache.invalidate
+        self._cache.on_rearrange(call)
+
+    def on_change_directory(self, call: Call) -> None:
+        self._cache.on_change_directory(call)
 
     def _opened_path(self, link: bytes, on_host: bytes) -> bytes | None:
         """Return the path by which a process has opened a file that may be mounted twice.
@@ -232,7 +243,10 @@ class TranslatedView(View):
                 os.stat(self.mounts.to_host(current) + b"/.")
                 if current != thread.process.root:
                     current = current.rpartition(b"/")[0]
-            elif name != b".":
+            elif name == b".":
+                if links:  # The kernel does not get a link's text, so it cannot check this.
+                    os.stat(self.mounts.to_host(current) + b"/.")
+            else:
                 if (current, name, waiting[-1:]) == (b"/proc", b"1", [b"fd"]):
                     name = b"%d" % self._init_pid  # Containers log to /proc/1/fd/1.
                 child = current + b"/" + name
@@ -244,8 +258,8 @@ class TranslatedView(View):
                 elif (links := links + 1) > LINKS_MAX:
                     raise error(errno.ELOOP)
                 else:
-                    current = link[0]
-                    waiting += components(link[1])
+                    current, text = link
+                    waiting += components(text + b"." if text.endswith(b"/") else text)
         return current
 
     def _link_at(self, thread: Thread, parent: bytes, on_host: bytes) -> tuple[bytes, bytes] | None:
@@ -301,11 +315,8 @@ def _is_marked(path: bytes) -> bool:
 
 def _has_no_links(path: bytes, follows: bool) -> bool:
     """Check a whole path with one call. Before Linux 5.6, the result is always False."""
-    descriptor = _syscall(_OPENAT2, AT_FDCWD, path, _OPEN_HOW[follows], _OPEN_HOW_BYTES)
-    if descriptor < 0:
-        return ctypes.get_errno() == errno.ENOENT
-    os.close(descriptor)
-    return True
+    restriction = lookups.NO_LINKS if follows else lookups.NO_LINKS_BEFORE_LAST
+    return lookups.check(path, restriction) in (0, errno.ENOENT)
 
 
 def _suffix(path: bytes) -> bytes:

@@ -7,19 +7,21 @@ import os
 import re
 from collections.abc import Iterable
 
+from actors import process_files
 from cluster.engine.system import file_owners
 from cluster.engine.tracing.call_table import (
     AT_EMPTY_PATH,
     AT_FDCWD,
     AT_SYMLINK_FOLLOW,
     AT_SYMLINK_NOFOLLOW,
-    FILES,
+    FILE_TUPLES,
     FileArgument,
     Last,
 )
 from cluster.engine.tracing.threads import Call, Handler, Thread, error
 
 LINKS_MAX = 40
+EXCLUSIVE = os.O_CREAT | os.O_EXCL
 _NULL_IS_DESCRIPTOR = ("utimensat", "futimesat")
 _CHANGING_VIEWS = ("chroot", "pivot_root", "setns", "mount", "move_mount", "umount2")
 _OWN_DESCRIPTORS = b"/proc/self/fd/"
@@ -29,9 +31,9 @@ _FOLLOW, _KEEP = Last.FOLLOW, Last.KEEP  # Python 3.11 is slow to find the membe
 
 
 class Target:
-    """A resolved file. It is cached, so it must not be changed."""
+    """A resolved file. It is cached, so only `is_ordinary` may be changed."""
 
-    __slots__ = ("follows", "inside", "is_translated", "path")
+    __slots__ = ("follows", "inside", "is_ordinary", "is_translated", "path")
 
     def __init__(
         self,
@@ -47,6 +49,8 @@ class Target:
         """The path in the container, without links, if the tracer has resolved the path."""
         self.is_translated = is_translated
         """Whether the kernel needs `path` instead of the call's own path."""
+        self.is_ordinary = False
+        """Whether the path is known not to lead to a pipe or a device."""
 
     @property
     def parent(self) -> Target:
@@ -76,6 +80,8 @@ class View:
     def __init__(self, volumes: Iterable[str]) -> None:
         self._volumes = tuple(os.fsencode(each.rstrip("/") + "/") for each in volumes)
         self.threads: dict[int, Thread] = {}
+        self.descriptors: list[int] = []
+        """The descriptors that must stay open in the tracer."""
         self.is_ready = self.translates
         self.is_uniform = True
         """Whether a path leads the tracer to the same file as any of the container's processes."""
@@ -103,7 +109,7 @@ class View:
         self, call: Call, shape: FileArgument | None = None, last: Last | None = None
     ) -> Target:
         """Return the file of a call, and translate the call's path if necessary. Raises OSError."""
-        descriptor_at, path_at, usual_last, flags_at = shape or FILES[call.name]
+        descriptor_at, path_at, usual_last, flags_at = shape or FILE_TUPLES[call.name]
         arguments = call.arguments
         descriptor = AT_FDCWD if descriptor_at is None else call.integer(descriptor_at)
         flags = 0 if flags_at is None else arguments[flags_at]
@@ -119,6 +125,14 @@ class View:
         target = self.resolve(call.thread, descriptor, path, last or usual_last)
         if target.is_translated:
             call.replaced[path_at] = target.path
+        return target
+
+    def locate_for_open(self, call: Call, flags: int) -> Target:
+        """Like `locate`, but for a call that opens its file with these flags."""
+        keeps_link = flags & os.O_NOFOLLOW or flags & EXCLUSIVE == EXCLUSIVE
+        target = self.locate(call, None, _KEEP if keeps_link else None)
+        if flags & os.O_DIRECTORY:
+            self.on_enter(target)
         return target
 
     def resolve(self, thread: Thread, directory: int, path: bytes, last: Last) -> Target:
@@ -167,11 +181,21 @@ class View:
         """Whether a file may be a hard link to an image's layer."""
         return False
 
+    def is_plain(self, thread: Thread, directory: int, path: bytes) -> bool:
+        """Whether the kernel is known to report the right status of a file to root."""
+        return False
+
+    def on_new_name(self, call: Call) -> None:
+        """Observe that a call may give a name to a symbolic link or to an existing file."""
+
+    def on_other_owner(self, target: Target, status: os.stat_result) -> None:
+        """Observe that a file is about to get a record that differs from its status on disk."""
+
     def on_enter(self, directory: Target) -> None:
         """Observe that later paths may be relative to a directory."""
 
     def on_rearrange(self, call: Call) -> None:
-        """Observe that a call may create a symbolic link, or move or remove one or a directory."""
+        """Observe that a call may add a link or a pipe, or move or remove one or a directory."""
 
     def on_open_for_reading(self, call: Call, target: Target) -> None:
         """Observe that later calls may name a file by a descriptor."""
@@ -213,8 +237,7 @@ def _is_in_proc(directory: bytes) -> bool:
 
 def _own_ids(thread: Thread) -> tuple[bytes, bytes]:
     """Return the IDs of a thread's process and of the thread, in their own PID namespace."""
-    with open(b"%d/status" % thread.id, "rb") as file:
-        fields = dict(line.split(b":", 1) for line in file)
+    fields = process_files.read_status(b"%d/status" % thread.id)
     return fields[b"NStgid"].split()[-1], fields[b"NSpid"].split()[-1]
 
 

@@ -2,7 +2,7 @@
 
 The tracer looks at a call's file before the kernel does. On its own thread, a file system that does
 not respond would therefore stall all processes of the container. Passing a call to another thread
-doubles its cost, so other containers have no workers.
+adds two thread switches, so other containers have no workers.
 """
 
 from __future__ import annotations

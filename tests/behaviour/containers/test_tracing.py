@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import shutil
 import socket
+import struct
 import subprocess
 import sys
+import tarfile
 import uuid
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
+from random_cases import cases
 from root_images import from_root
 from unprivileged_runtime import HOST_ADDRESS, Node, equal, run
 
 from actors import state_files
 from cluster.engine.images.store import ImageStore
-from cluster.engine.interface.containers import Mount, PodSandbox, RuntimeFailure
+from cluster.engine.interface.containers import Container, Mount, PodSandbox, RuntimeFailure
 from cluster.engine.system import linux, seccomp
 from cluster.machinery.image_names import parse
+from cluster.machinery.node_commands import Spec, Transfer
 from cluster.translation import seccomp_filter
 from cluster.translation.addresses import NodeMap
 from cluster.translation.pod import MAP_FILE
@@ -242,18 +248,21 @@ while True:
 """
 
 
+async def report(node: Node, reporter: Container, script: str, path: str, expected: str) -> None:
+    """Run a script as an exec command, and check what the container's own process then sees."""
+    request = f"{uuid.uuid4()} {path}"
+    equal(await node.exec(reporter, f"{script}; echo {request} >/tmp/requests"), (0, ""))
+    await node.logged(reporter, request)
+    equal(node.log(reporter)[-1], f"{request} {expected}")
+
+
 async def change_resolved_paths(node: Node) -> None:
     await run_python(node, REARRANGEMENTS)
     mounts = [*SYSTEM, Mount(f"{node.home}/volume", "/v")]
     reporter = await node.start(IMAGE, PYTHON, "-Sc", PRELUDE + REPORTER, mounts=mounts)
     await node.logged(reporter, "ready")
 
-    async def check(script: str, path: str, expected: str) -> None:
-        request = f"{uuid.uuid4()} {path}"
-        equal(await node.exec(reporter, f"{script}; echo {request} >/tmp/requests"), (0, ""))
-        await node.logged(reporter, request)
-        equal(node.log(reporter)[-1], f"{request} {expected}")
-
+    check = partial(report, node, reporter)
     # Each exec command has a tracer of its own.
     await check("true", "/tmp/link", "ENOENT")
     await check("ln -s /home /tmp/link", "/tmp/link", "999:998:755")
@@ -272,6 +281,166 @@ async def change_resolved_paths(node: Node) -> None:
 @pytest.mark.parametrize("host", ["privileged", "single", "restricted"])
 def test_a_path_that_was_used_before_follows_every_change(home: Path, host: str) -> None:
     run(host, change_resolved_paths, home)
+
+
+RANDOM_CHANGES = """
+import ctypes, itertools, random, sys
+generator, numbers = random.Random(int(sys.argv[1])), itertools.count()
+exchange = ctypes.CDLL(None, use_errno=True).renameat2
+os.mkdir("/tmp/work"); os.chdir("/tmp/work")
+paths = ["/tmp/work", "/v/sub", "/home", "/bin/sudo", "/etc/a", "/etc/b"]
+def name(path):
+    return path.rpartition("/")[2]
+def old():
+    path = generator.choice(paths[-12:] + paths[:6])
+    return generator.choice([path + each for each in ("", "", "/", "/.", "/..")] + [name(path)])
+def movable():
+    return generator.choice(paths[3:])  # overlayfs cannot rename a directory of the image.
+def new():
+    # Each name is used once, so that no earlier mark can hide a missing one.
+    paths.append(os.path.join(generator.choice([old(), "/tmp/work", ""]), f"n{next(numbers)}"))
+    return paths[-1]
+def is_own(path):
+    return os.path.realpath(path) not in ("/", "/v", "/tmp", "/etc", "/bin")
+def change_owner():
+    path, owner = old(), generator.choice([(0, 0), (5, 0), (0, 6)])
+    if is_own(path):
+        os.chown(path, *owner)
+def change_mode():
+    path, mode = old(), generator.choice([0o755, 0o2755, 0o4711, 0o555])
+    if is_own(path):
+        os.chmod(path, mode)
+def enter_by_descriptor():
+    os.fchdir(directory := os.open(old(), os.O_DIRECTORY)); os.close(directory)
+def link():
+    source, target = movable(), new()
+    if not os.path.isdir(source) and generator.random() < float(sys.argv[2]):
+        os.link(source, target, follow_symlinks=False)
+changes = [
+    change_owner, change_mode, enter_by_descriptor, link, lambda: os.chdir(old()),
+    lambda: write(new()), lambda: os.mkdir(new(), 0o755), lambda: os.symlink(old(), new()),
+    lambda: os.rename(movable(), new()), lambda: os.unlink(movable()),
+    lambda: exchange(-100, movable().encode(), -100, movable().encode(), 2),
+]
+def describe(path):
+    return fails(os.stat, path) or owner(path)
+for step in range(150):
+    fails(generator.choice(changes))
+    # A path may be missing at first, and lead somewhere later.
+    examined = [*paths[-12:], *paths[:6], *(f"{old()}/{name(old())}" for _ in "abcd")]
+    print(step, *(f"{path}={describe(path)}" for path in examined))
+"""
+
+
+async def change_randomly(node: Node) -> None:
+    for seed in (node.home / "seeds").read_text().split():
+        volume = Path(node.data_dir, f"volume-{seed}")
+        (volume / "sub").mkdir(parents=True)
+        mounts = [*SYSTEM, Mount(str(volume), "/v")]
+        # After a hard link, one change of an owner can mark all names.
+        link_share = str(int(seed) % 2)
+        command = PYTHON, "-Sc", PRELUDE + RANDOM_CHANGES, seed, link_share
+        container = await node.start(IMAGE, *command, mounts=mounts)
+        assert await node.exit_code(container) == 0, node.log(container)[-20:]
+        (node.home / f"log-{seed}").write_text("\n".join(node.log(container)))
+
+
+def test_after_random_changes_each_path_has_the_owner_that_linux_reports(
+    store: str, tmp_path: Path
+) -> None:
+    seeds = [str(generator.randrange(1 << 30)) for generator in cases(4)]
+    logs = {}
+    for host in ("privileged", "single", "restricted"):
+        home = tmp_path / host
+        shutil.copytree(store, home / "images")
+        (home / "seeds").write_text(" ".join(seeds))
+        run(host, change_randomly, home)
+        logs[host] = [(home / f"log-{seed}").read_text().splitlines() for seed in seeds]
+    for host in ("single", "restricted"):
+        for seed, log, expected in zip(seeds, logs[host], logs["privileged"], strict=True):
+            for line, expected_line in zip(log, expected, strict=True):
+                assert line.split() == expected_line.split(), (host, seed)
+
+
+WORKING_DIRECTORIES = """
+import threading
+volume = os.open("/v", os.O_DIRECTORY)
+for enter in (os.chdir, os.fchdir):
+    os.chdir("/tmp")
+    assert fails(os.stat, "sub") == "ENOENT"
+    sibling = threading.Thread(target=enter, args=["/v" if enter is os.chdir else volume])
+    sibling.start(); sibling.join()
+    assert owner("sub") == "7:8:750", enter
+"""
+RENAME_WITH_32_BITS = """
+if not os.fork():
+    fails(os.execv, "/v/rename", ["rename"])
+    os._exit(os.rename("/bin/sudo", "/bin/moved") or 0)  # This kernel has no 32-bit programs.
+assert os.wait()[1] == 0 and owner("/bin/moved") == "0:0:4755"
+"""
+
+
+def renaming_program(old: bytes, new: bytes) -> bytes:
+    """Assemble a 32-bit program that renames a file, and exits with the call's result."""
+    base, code_at, paths_at = 0x8048000, 84, 110
+    old_at = base + paths_at
+    code = struct.pack("<BIBIBI", 0xB8, 38, 0xBB, old_at, 0xB9, old_at + len(old) + 1)
+    code += bytes.fromhex("cd80 89c3 b801000000 cd80")
+    body = code + old + b"\0" + new + b"\0"
+    size = code_at + len(body)
+    fields = 2, 3, 1, base + code_at, 52, 0, 0, 52, 32, 1, 0, 0, 0
+    header = struct.pack("<16sHHIIIIIHHHHHH", b"\x7fELF\1\1\1", *fields)
+    return header + struct.pack("<8I", 1, 0, base, base, size, size, 5, 4096) + body
+
+
+async def copy_links_in(node: Node, container: Container, links: dict[str, str]) -> None:
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for name, target in links.items():
+            member = tarfile.TarInfo(name)
+            member.type, member.linkname = tarfile.SYMTYPE, target
+            tar.addfile(member)
+    spec = Spec(transfer=Transfer("unpack", "/tmp"), has_stdin=True)
+    command = await node.runtime.supervise(container.container_id, spec, "test", (0, 0))
+    await command.stdin.write(archive.getvalue())
+    command.stdin.close()
+    equal(await command.wait(), 0)
+    await command.close()
+
+
+async def change_files_in_other_ways(node: Node) -> None:
+    volume = node.home / "volume"
+    (volume / "rename").write_bytes(renaming_program(b"/bin/sudo", b"/bin/moved"))
+    (volume / "rename").chmod(0o755)
+    mounts = [*SYSTEM, Mount(str(volume), "/v"), Mount(str(volume / "sub"), "/tmp/point")]
+    reporter = await node.start(IMAGE, PYTHON, "-Sc", PRELUDE + REPORTER, mounts=mounts)
+    await node.logged(reporter, "ready")
+    await report(node, reporter, "true", "/tmp/copied/sub", "ENOENT")
+    script = "chown 7:8 /v/sub; chmod 750 /v/sub"
+    await node.output(IMAGE, script, mounts=[*SYSTEM, Mount(str(volume), "/v")])
+    await report(node, reporter, "true", "/tmp/point", "7:8:750")
+    await report(node, reporter, "mkdir /tmp/d; ln -s /v /tmp/d/link", "/tmp/e/link/sub", "ENOENT")
+    await report(node, reporter, "mv /tmp/d /tmp/e", "/tmp/e/link/sub", "7:8:750")
+    await report(node, reporter, "true", "/tmp/later/sub", "ENOENT")
+    await report(node, reporter, "ln -s /v /tmp/later", "/tmp/later/sub", "7:8:750")
+    await run_python(node, WORKING_DIRECTORIES, mounts=[*SYSTEM, Mount(str(volume), "/v")])
+    await copy_links_in(node, reporter, {"copied": "/v", "other": "/home"})
+    await report(node, reporter, "true", "/tmp/copied/sub", "7:8:750")
+    await report(node, reporter, "true", "/tmp/other", "999:998:755")
+    script = "touch /tmp/one; chmod 644 /tmp/one; ln /tmp/one /tmp/two; chown 3 /tmp/two"
+    if node.host == "single":
+        # Each marked name costs a lookup of its owner.
+        tables = Path(node.data_dir).rglob("owner.marks")
+        assert 0 < max(table.read_bytes().count(1) for table in tables) < 100
+    await report(node, reporter, script, "/tmp/one", "3:0:644")
+    await node.runtime.remove_pod(reporter.pod_uid)
+    if node.host != "restricted":  # Without namespaces, 32-bit programs are killed.
+        await run_python(node, RENAME_WITH_32_BITS, mounts=mounts)
+
+
+@pytest.mark.parametrize("host", ["privileged", "single", "restricted"])
+def test_owners_show_however_a_file_got_its_name(home: Path, host: str) -> None:
+    run(host, change_files_in_other_ways, home)
 
 
 CHROOT = """
