@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import enum
 import os
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -66,15 +67,30 @@ class Source:
         return Blueprint(self.namespace, plan.objects, plan)
 
 
+class Reader(enum.Enum):
+    """The program that turns an application's files into objects."""
+
+    HELM = "helm"
+    COMPOSE = "docker-compose"
+    KUSTOMIZE = "kubectl"
+
+
+def reader_of(path: Path) -> Reader | None:
+    """Choose the reader of an application. Plain manifests need none. Raises OSError."""
+    if charts.is_chart(path):
+        return Reader.HELM
+    if project.is_project(path):
+        return Reader.COMPOSE
+    if is_kustomization(path):
+        return Reader.KUSTOMIZE
+    return None
+
+
 def download_reader(path: Path, progress: Progress) -> None:
     """Download the program that reads an application, unless it is installed."""
     try:
-        if charts.is_chart(path):
-            programs.obtain("helm", progress)
-        elif project.is_project(path):
-            programs.obtain("docker-compose", progress)
-        elif is_kustomization(path):
-            programs.obtain("kubectl", progress)
+        if reader := reader_of(path):
+            programs.obtain(reader.value, progress)
     except (OSError, LifecycleError) as error:
         # The command may yet be forwarded to a host that has the program.
         progress.warn(str(error))
@@ -86,7 +102,8 @@ def read_source(path: Path, namespace: str, progress: Progress, *, is_alone: boo
     `is_alone` means that the file was copied here without the rest of its directory.
     """
     try:
-        if not charts.is_chart(path) and project.is_project(path):
+        reader = reader_of(path)
+        if reader is Reader.COMPOSE:
             if is_alone:
                 hint = "run the command on the host that has the cluster's directory"
                 raise CommandError(f"{path} needs the other files of its project", hint=hint)
@@ -98,7 +115,7 @@ def read_source(path: Path, namespace: str, progress: Progress, *, is_alone: boo
     except (OSError, ValueError) as error:
         raise CommandError(str(error), code=USAGE) from None
     name = path.resolve().stem
-    if charts.is_chart(path):
+    if reader is Reader.HELM:
         namespace = namespace or _namespace_for(name)
     objects = read_manifests(path, namespace)
     if not any(meta.namespace(obj) or obj["kind"] == "Namespace" for obj in objects):
