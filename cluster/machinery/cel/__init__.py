@@ -14,7 +14,13 @@ brackets. Long evaluations continue in a thread.
 """
 
 from cluster.machinery.cel.environment import Environment, Variable
-from cluster.machinery.cel.errors import CelError, CompileError, CostExceeded, EvaluationError
+from cluster.machinery.cel.errors import (
+    CelError,
+    CompileError,
+    CostExceeded,
+    EvaluationError,
+    NoOverload,
+)
 from cluster.machinery.cel.program import Meter, Program
 
 __all__ = [
@@ -24,6 +30,7 @@ __all__ = [
     "Environment",
     "EvaluationError",
     "Meter",
+    "NoOverload",
     "Program",
     "Variable",
 ]

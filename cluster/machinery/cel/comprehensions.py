@@ -7,14 +7,13 @@ from typing import Any
 
 from cluster.machinery.cel import types
 from cluster.machinery.cel.ast import Comprehension, Node
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery.cel.errors import EvaluationError, NoOverload
 from cluster.machinery.cel.library.lists import sort_cost, sorted_by
 from cluster.machinery.cel.values import NONE, OptionalValue, keys_of, to_key
 
 ALL_STEP, EXISTS_STEP, COUNT_STEP, SKIP_STEP, APPEND_STEP, INSERT_STEP = 3, 4, 2, 1, 12, 3
 RESULT = 1
 LIST, MAP, OPTIONAL = 10, 30, 3
-NO_OVERLOAD = "no such overload"
 _ABSENT: Any = object()
 
 Eval = Callable[[Any], Any]
@@ -57,7 +56,7 @@ def _items(found: Any, count: int) -> Iterable[tuple[Any, ...]]:
         if count == 1:
             return ((key,) for key in keys_of(found))
         return ((key, found[to_key(key)]) for key in keys_of(found))
-    raise EvaluationError(NO_OVERLOAD)
+    raise NoOverload()
 
 
 def _bound(
@@ -88,7 +87,7 @@ def _quantifier(decisive: bool, cost: int) -> Any:
                 state.charge(RESULT)
                 return decisive
             if not isinstance(value, bool):
-                failure = failure or EvaluationError(NO_OVERLOAD)
+                failure = failure or NoOverload()
         state.charge(RESULT)
         if failure is not None:
             raise failure
@@ -100,7 +99,7 @@ def _quantifier(decisive: bool, cost: int) -> Any:
 def _holds(state: Any, test: Eval | None) -> bool:
     value = True if test is None else test(state)
     if not isinstance(value, bool):
-        raise EvaluationError(NO_OVERLOAD)
+        raise NoOverload()
     if not value:
         state.charge(SKIP_STEP)
     return value
@@ -174,7 +173,7 @@ def _transform_entries(
         state.charge(INSERT_STEP)
         entry = body(state)
         if not isinstance(entry, dict):
-            raise EvaluationError(NO_OVERLOAD)
+            raise NoOverload()
         for key in entry:
             if key in found:
                 raise EvaluationError(f"insert failed: key {key} already exists")
@@ -190,7 +189,7 @@ def _optional(node: Comprehension, over: Eval, body: Eval) -> Eval:
         found = over(state)
         state.charge(OPTIONAL)
         if not isinstance(found, OptionalValue):
-            raise EvaluationError(NO_OVERLOAD)
+            raise NoOverload()
         if not found.present:
             return NONE
         saved = state.scope.get(name, _ABSENT)

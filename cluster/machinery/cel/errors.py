@@ -38,6 +38,13 @@ class EvaluationError(CelError):
     """Evaluation failed, for example with a missing key, an overflow or a division by zero."""
 
 
+class NoOverload(EvaluationError):
+    """An operator, function or macro got values of types that it does not accept."""
+
+    def __init__(self) -> None:
+        super().__init__("no such overload")
+
+
 class CostExceeded(CelError):
     """Evaluation exceeded its cost limit."""
 

@@ -15,7 +15,7 @@ from cluster.machinery.cel.ast import Call, Comprehension, Constant, Ident, List
 from cluster.machinery.cel.ast import Select as SelectNode
 from cluster.machinery.cel.checker import CheckResult
 from cluster.machinery.cel.comprehensions import compile_comprehension
-from cluster.machinery.cel.errors import CostExceeded, EvaluationError
+from cluster.machinery.cel.errors import CostExceeded, EvaluationError, NoOverload
 from cluster.machinery.cel.functions import Overload, accepts
 from cluster.machinery.cel.time_slice import COST, TimeSliceExceeded, limited
 from cluster.machinery.cel.types import Type
@@ -29,7 +29,6 @@ from cluster.machinery.cel.values import (
 
 IDENT_COST = SELECT_COST = CALL_COST = 1
 LIST_COST, MAP_COST, STRUCT_COST = 10, 30, 40
-NO_OVERLOAD = "no such overload"
 
 
 class Meter:
@@ -279,7 +278,7 @@ class LazyFields(Struct):
 
 def _present(value: Any) -> bool:
     if not isinstance(value, OptionalValue):
-        raise EvaluationError(NO_OVERLOAD)
+        raise NoOverload()
     return value.present
 
 
@@ -311,7 +310,7 @@ def _logical(args: Sequence[Eval], decisive: bool) -> Eval:
             if value is decisive:
                 return decisive
             if not isinstance(value, bool):
-                failure = failure or EvaluationError(NO_OVERLOAD)
+                failure = failure or NoOverload()
         if failure is not None:
             raise failure
         return not decisive
@@ -326,7 +325,7 @@ def _conditional(test: Eval, chosen: Eval, other: Eval) -> Eval:
             return chosen(state)
         if value is False:
             return other(state)
-        raise EvaluationError(NO_OVERLOAD)
+        raise NoOverload()
 
     return run
 
@@ -338,7 +337,7 @@ def _otherwise(function: str, target: Eval, other: Eval) -> Eval:
         found = target(state)
         state.charge(CALL_COST)
         if not isinstance(found, OptionalValue):
-            raise EvaluationError(NO_OVERLOAD)
+            raise NoOverload()
         if not found.present:
             return other(state)
         return found.value if function == "orValue" else found
@@ -380,6 +379,6 @@ def _dispatch(forms: Sequence[_Form], args: Sequence[Eval]) -> Eval:
             if form.per_result:
                 state.charge(math.ceil(form.per_result * size_of(result)))
             return result
-        raise EvaluationError(NO_OVERLOAD)
+        raise NoOverload()
 
     return run

@@ -14,7 +14,7 @@ from typing import Any
 
 import orjson
 
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery.cel.errors import EvaluationError, NoOverload
 
 MAX_INT, MIN_INT = 2**63 - 1, -(2**63)
 MAX_UINT = 2**64 - 1
@@ -214,7 +214,7 @@ def compare(a: Any, b: Any) -> int:
         return _sign(a, b)
     if hasattr(a, "compare_to") and type(a) is type(b):
         return int(a.compare_to(b))
-    raise EvaluationError("no such overload")
+    raise NoOverload()
 
 
 def _sign(a: Any, b: Any) -> int:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.machinery.cel import CelError, CostExceeded, Meter
+from cluster.machinery.cel import CelError, CostExceeded, Meter, NoOverload
 from cluster.machinery.cel.values import NONE, OptionalValue
 from cluster.machinery.status import Cause
 from cluster.machinery.structural.cel_types import value_of
@@ -193,7 +193,7 @@ def _place(path: str, below: str) -> str:
 
 
 def _failure(error: CelError, text: str) -> str:
-    if str(error).startswith("no such overload"):
+    if isinstance(error, NoOverload):
         why = "call arguments did not match a supported operator, function or macro signature"
         return f"'{error}': {why} for rule: {text}"
     return f"{error} evaluating rule: {text}"

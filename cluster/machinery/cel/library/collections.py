@@ -6,7 +6,7 @@ import itertools
 from typing import Any
 
 from cluster.machinery.cel.bounds import checked_duration, checked_int, checked_uint
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery.cel.errors import EvaluationError, NoOverload
 from cluster.machinery.cel.functions import Overload, declare
 from cluster.machinery.cel.library.lists import ORDERED
 from cluster.machinery.cel.values import Duration, UInt, compare, equal
@@ -50,7 +50,7 @@ def _add(total: Any, item: Any) -> Any:
         return checked_int(int(total) + item)
     if isinstance(item, float) and not isinstance(total, Duration):
         return float(total) + item
-    raise EvaluationError("no such overload")
+    raise NoOverload()
 
 
 def _index_of(items: list[Any], item: Any) -> int:

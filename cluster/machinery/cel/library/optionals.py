@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.machinery.cel.bounds import MIN_TIME_NS
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery.cel.errors import EvaluationError, NoOverload
 from cluster.machinery.cel.functions import TRAVERSAL, Overload, declare
 from cluster.machinery.cel.values import NONE, Duration, OptionalValue, Timestamp
 
@@ -29,7 +29,7 @@ def _value(optional: OptionalValue) -> Any:
 
 def _unwrap(optionals: list[Any]) -> list[Any]:
     if not all(isinstance(each, OptionalValue) for each in optionals):
-        raise EvaluationError("no such overload")
+        raise NoOverload()
     return [each.value for each in optionals if each.present]
 
 

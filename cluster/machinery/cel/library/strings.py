@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.machinery.cel import clock
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery.cel.errors import EvaluationError, NoOverload
 from cluster.machinery.cel.functions import TRAVERSAL, Overload, declare, traverse
 from cluster.machinery.cel.library.conversions import double_text
 from cluster.machinery.cel.values import (
@@ -78,7 +78,7 @@ def _last_index_of(text: str, part: str, last: int | None = None) -> int:
 
 def _join(items: list[Any], separator: str = "") -> str:
     if not all(isinstance(item, str) for item in items):
-        raise EvaluationError("no such overload")
+        raise NoOverload()
     room = Room()
     room.take(sum(map(len, items)) + len(separator) * len(items))
     return separator.join(items)
