@@ -138,7 +138,8 @@ class _IngressParser:
             self._options = options
         except UnusableText as error:
             self._is_closed = True
-            self._problem(NOT_SERVED, f"the Ingress responds with 503: {error}")
+            is_local = isinstance(error, nginx.ClientsHidden)
+            self._problem(NOT_SERVED, f"the Ingress responds with 503: {error}", is_local=is_local)
         else:
             if names := nginx.ignored(self._given):
                 self._problem("AnnotationIgnored", f"not implemented: {', '.join(names)}")
@@ -240,8 +241,9 @@ class _IngressParser:
         """
         return not self._secure_hosts.isdisjoint(("", host, _wildcard(host)))
 
-    def _problem(self, reason: str, message: str) -> None:
-        problem, problems = Problem(reason, message), self._found.problems
+    def _problem(self, reason: str, message: str, *, is_local: bool = False) -> None:
+        problem = Problem(reason, message, is_local)
+        problems = self._found.problems
         if problem not in problems and len(problems) < _PROBLEMS_MAX:
             problems.append(problem)
 

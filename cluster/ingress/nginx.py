@@ -17,7 +17,6 @@ from cluster.machinery.meta import Object
 
 PREFIX = "nginx.ingress.kubernetes.io/"
 SECRET_TYPE = "Opaque"
-CLIENTS_HIDDEN = "the userspace proxy hides client addresses; use --proxy-mode nftables"
 _ALLOW = ("allowlist-source-range", "whitelist-source-range")
 _DENY = "denylist-source-range"
 _IMPLEMENTED = {
@@ -37,6 +36,14 @@ _PROTECTION = re.compile(
 )
 _OFF = ("", "false", "off", "http", "auto_http")
 _SIZE_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
+
+
+class ClientsHidden(UnusableText):
+    """An annotation needs the addresses of clients, which this node does not see."""
+
+    def __init__(self, annotation: str) -> None:
+        cause = "the userspace proxy hides client addresses; use --proxy-mode nftables"
+        super().__init__(f"{annotation}: {cause}")
 
 
 @dataclass(frozen=True)
@@ -151,7 +158,7 @@ def _source_ranges(given: Mapping[str, str], known: ReferenceTargets) -> Iterato
         if not given.get(name):
             continue
         if not known.sees_clients:
-            raise UnusableText(f"{PREFIX}{name}: {CLIENTS_HIDDEN}")
+            raise ClientsHidden(f"{PREFIX}{name}")
         texts = filter(None, map(str.strip, given[name].split(",")))
         try:
             ranges = tuple(str(ip_network(each, strict=False)) for each in texts)

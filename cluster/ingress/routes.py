@@ -197,6 +197,8 @@ class Problem:
 
     reason: str
     message: str
+    is_local: bool = False
+    """Whether the cause is a limit of this node, and not a mistake in the object."""
 
 
 _CLOSED = Backend(actions=(Reply(503, "This route is not served. See the events of its object."),))

@@ -74,7 +74,7 @@ class Sources:
                 found = ingresses.wanted(each, known)
                 routes += found.routes
                 certificates += found.certificates
-                local = (one for one in found.problems if nginx.CLIENTS_HIDDEN in one.message)
+                local = (one for one in found.problems if one.is_local)
                 for one in local:
                     problems.append(Problem(each, one.reason, one.message))
                     closed[Owner.of("Ingress", each)] = one.message
