@@ -53,6 +53,11 @@ class Machine:
         return cls(known["address"], known["host"], known["ray.io/node-id"], {})
 
 
+def pinned_host(pin: str) -> str:
+    """Return the address, label or node ID in a `Machine.pin`, or "" for an empty pin."""
+    return pin.partition("=")[2]
+
+
 def same(one: Machine, other: Machine) -> bool:
     """Return whether two Machines are the same host.
 

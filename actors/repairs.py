@@ -12,6 +12,7 @@ from subprocess import PIPE, STDOUT
 from typing import Any
 
 from actors.component import ActorSpec
+from actors.placement import pinned_host
 from actors.seams import Clock
 from actors.tasks import Tasks
 
@@ -43,7 +44,7 @@ class Repair:
         return reason in self.errors and (not self.kinds or kind in self.kinds)
 
     def command(self, spec: ActorSpec) -> tuple[str, ...]:
-        machine = spec.host.partition("=")[2]
+        machine = pinned_host(spec.host)
         return tuple(
             word.replace("{name}", spec.name).replace("{machine}", machine)
             for word in self.arguments

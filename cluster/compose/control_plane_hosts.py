@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
-from actors.placement import Machine, find
+from actors.placement import Machine, find, pinned_host
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.layout import Layout, layout
 from cluster.compose.store_access import KINDS
@@ -51,7 +51,7 @@ class Move:
     def __str__(self) -> str:
         if self.replica.host == self.target.pin:  # An unfinished move has recorded its target.
             return f"{self.replica.name} to {self.target.address}, {self.cause}"
-        source = self.replica.host.partition("=")[2]
+        source = pinned_host(self.replica.host)
         return f"{self.replica.name} from {source} to {self.target.address}, {self.cause}"
 
 

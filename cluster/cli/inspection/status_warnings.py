@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from typing import Any
 
 from actors.hosts import ray_memory
+from actors.placement import pinned_host
 from actors.supervision import Phase
 from actors.tasks import wait_for
 from cluster.compose import ClusterSpec, per_host
@@ -57,7 +58,7 @@ def absent_hosts(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[F
     kinds_by_host: dict[str, dict[str, str]] = {}
     for name, entry in picture.items():
         if entry["phase"] == Phase.AWAY:
-            kinds_by_host.setdefault(_host_of(entry), {})[name] = entry["kind"]
+            kinds_by_host.setdefault(pinned_host(entry["host"]), {})[name] = entry["kind"]
     for host, kinds in sorted(kinds_by_host.items()):
         names = sorted(kinds)
         text = f"{host} has left the Ray cluster, with {', '.join(names)}"
@@ -85,14 +86,9 @@ def describe_drain(host: str, nodes: Sequence[str], deadline_s: float | None, no
     return f"{text}. Its deadline is in {deadline_s - now_s:.0f} s."
 
 
-def _host_of(entry: Mapping[str, Any]) -> str:
-    """Return the address or name in an actor's pin."""
-    return str(entry["host"].partition("=")[2])
-
-
 def _nodes_on(host: str, picture: Mapping[str, Any]) -> list[str]:
     nodes = (name for name, entry in picture.items() if entry["kind"] == "node")
-    return sorted(name for name in nodes if _host_of(picture[name]) == host)
+    return sorted(name for name in nodes if pinned_host(picture[name]["host"]) == host)
 
 
 def placement(facts: Mapping[str, Any]) -> Iterator[str]:
@@ -109,7 +105,7 @@ def held_hosts(
     by_host: dict[str, list[str]] = {}
     for name, entry in sorted(picture.items()):
         if entry["phase"] != Phase.AWAY and entry["kind"] not in per_host.KINDS:
-            by_host.setdefault(_host_of(entry), []).append(name)
+            by_host.setdefault(pinned_host(entry["host"]), []).append(name)
     by_host.pop(head, None)
     for host, names in sorted(by_host.items()):
         if others := [name for name in names if picture[name]["kind"] != "node"]:

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from actors.placement import pinned_host
 from cluster.dashboard import actions
 from cluster.dashboard.state import WINDOW_S, Member
 from cluster.dashboard.views import drawings, experiments, workloads
@@ -124,7 +125,7 @@ def _hosts(page: Page) -> Iterator[Content]:
     # With a private Ray head there is one host, and the supervisor's entry does not name it.
     only = max((entry.get("host", "") for entry in page.state.components.values()), default="")
     for name, entry in sorted(page.state.components.items()):
-        hosts[(entry.get("host") or only).partition("=")[2]][name] = entry
+        hosts[pinned_host(entry.get("host") or only)][name] = entry
     leaders = _leaders(page)
     for host, entries in sorted(hosts.items()):
         cpu, memory = (
@@ -174,7 +175,7 @@ def component(page: Page) -> Content:
     rows: list[tuple[str, Content]] = [
         ("State", (page.health(name), _detail(name, entry))),
         ("Impaired links", ", ".join(sorted(links))),
-        ("Host", entry.get("host", "").partition("=")[2]),
+        ("Host", pinned_host(entry.get("host", ""))),
         ("Address", ", ".join(entry.get("addresses", ()))),
         ("Process", str(entry.get("pid") or "")),
         ("CPU", cpu), ("Resident memory", memory), ("Restarts", entry.get("restarts", 0)),

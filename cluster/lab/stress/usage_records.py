@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from statistics import fmean
 
+from actors.placement import pinned_host
 from cluster.lab.chaos.faults import targets
 from cluster.lab.results.records import (
     ComponentUsage,
@@ -91,7 +92,7 @@ class UsageRecord:
                 sample = facts["cpu_percent"], facts.get("memory_bytes", 0)
                 self._components[name, entry["kind"]].append(sample)
             if "host_busy_percent" in facts and entry["kind"] != "supervisor":
-                host = entry["host"].rpartition("=")[2] or "local"
+                host = pinned_host(entry["host"]) or "local"
                 self._hosts[host].append(facts["host_busy_percent"])
 
     def summary(self) -> Usage:
