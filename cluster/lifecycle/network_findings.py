@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from actors.placement import pinned_host
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network import used_ranges
 from cluster.lifecycle.host_check import Finding
@@ -23,7 +24,7 @@ def collect(cluster: ClusterSpec, components: Mapping[str, Any]) -> list[Finding
 
 def _of_nodes(components: Mapping[str, Any]) -> Iterator[Finding]:
     for entry in components.values():
-        host = entry.get("host", "").partition("=")[2]
+        host = pinned_host(entry.get("host", ""))
         subject = "network" if not host or host.startswith("127.") else f"network of {host}"
         for each in entry.get("facts", {}).get("network_findings", ()):
             yield Finding(each["level"], subject, each["message"], each["remedy"])

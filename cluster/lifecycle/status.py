@@ -13,6 +13,7 @@ from actors.component import CANNOT_WRITE
 from actors.control import messages
 from actors.errors import ActorError, HostUnavailable
 from actors.hosts import ray_head
+from actors.placement import pinned_host
 from actors.seams.clock import TOLERATED_SKEW_S
 from actors.supervision import Phase
 from cluster.compose import ClusterSpec, control_plane_hosts, copies
@@ -75,7 +76,7 @@ def problems(
 ) -> Iterator[tuple[str, str]]:
     """Yield each problem that makes the cluster unhealthy, with a hint on what to do."""
     full = {
-        entry["host"].partition("=")[2]
+        pinned_host(entry["host"])
         for entry in picture.values()
         if entry.get("facts", {}).get("disk_full")
     }
@@ -113,7 +114,7 @@ def problems(
 
 def _fact_by_host(picture: Mapping[str, Any], fact: str) -> dict[str, Any]:
     return {
-        entry.get("host", "").partition("=")[2] or "this host": entry["facts"][fact]
+        pinned_host(entry.get("host", "")) or "this host": entry["facts"][fact]
         for entry in picture.values()
         if fact in entry.get("facts", {})
     }
@@ -159,7 +160,7 @@ def ray_problems(cluster: ClusterSpec) -> Iterator[tuple[str, str]]:
 
 def fatal_hosts(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
     """Name each host whose loss would stop a cluster that spans several hosts, or may do so."""
-    hosts = {name: entry.get("host", "").partition("=")[2] for name, entry in picture.items()}
+    hosts = {name: pinned_host(entry.get("host", "")) for name, entry in picture.items()}
     if len({*hosts.values()} - {""}) < 2 and not cluster.grows:
         return
     members = {

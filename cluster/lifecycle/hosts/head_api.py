@@ -10,6 +10,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
+from actors.placement import pinned_host
 from actors.seams.network import is_address
 from cluster.compose import ClusterSpec
 from cluster.compose.control_plane_hosts import SERVER
@@ -52,4 +53,4 @@ def wait(cluster: ClusterSpec, deadline: Deadline, progress: Progress) -> None:
 def _server_hosts(states: Mapping[str, Any]) -> list[str]:
     """Return the addresses of the hosts that have a ready API server."""
     servers = [entry for entry in states.values() if entry["kind"] == SERVER and entry["ready"]]
-    return sorted(entry["host"].partition("=")[2] for entry in servers)
+    return sorted(pinned_host(entry["host"]) for entry in servers)

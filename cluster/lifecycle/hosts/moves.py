@@ -15,7 +15,7 @@ from typing import TypeVar
 from actors import control, discovery, replica
 from actors.control import messages
 from actors.errors import ActorError
-from actors.placement import Machine
+from actors.placement import Machine, pinned_host
 from actors.supervision import Phase
 from cluster import compose
 from cluster.compose import ClusterSpec, control_plane_hosts, store_access
@@ -88,7 +88,7 @@ def _lost_components(cluster: ClusterSpec, host: str) -> list[str]:
         for actor, entry in startup.components(cluster.folder).items()
         if entry["kind"] in MOVABLE
         and entry["phase"] == Phase.AWAY
-        and entry["host"].partition("=")[2] == host
+        and pinned_host(entry["host"]) == host
     ]
     if not lost and not intents.find(cluster.folder, Operation.REPLACE_HOST, host):
         hint = "`raykube status` lists unavailable hosts and their components"
