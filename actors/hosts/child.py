@@ -29,6 +29,7 @@ from actors.group import ComponentGroup, seams_for
 from actors.injection import Evidence, Injection, inject, process_faults
 from actors.log_file import log_to_file, rotate_output
 from actors.process_metrics import Usage
+from actors.process_names import RAY_PREFIX
 from actors.seams import system_seams
 from actors.tasks import Tasks
 
@@ -208,5 +209,5 @@ def main(connection: str, lifeline: str) -> None:
     fcntl.fcntl(int(lifeline), fcntl.F_SETOWN, os.getpid())
     fcntl.fcntl(int(lifeline), fcntl.F_SETSIG, signal.SIGKILL)
     fcntl.fcntl(int(lifeline), fcntl.F_SETFL, os.O_ASYNC)
-    Path("/proc/self/comm").write_text("ray::child", encoding="utf-8")
+    Path("/proc/self/comm").write_text(f"{RAY_PREFIX}child", encoding="utf-8")
     uvloop.run(_Child().serve(socket.socket(fileno=int(connection))))

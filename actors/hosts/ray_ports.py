@@ -16,6 +16,7 @@ from actors.host_lookup import SharedListing
 from actors.hosts.ray_internals import tables, worker
 from actors.hosts.ray_reservations import RayCalls
 from actors.process_metrics import open_files
+from actors.process_names import is_ray_title
 
 Ranges = list[tuple[int, int]]
 """The first and last port of each range."""
@@ -112,7 +113,7 @@ def _ephemeral_listeners() -> Iterator[tuple[str, int]]:
 def _files_of_workers() -> Iterator[str]:
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # The process has exited, or belongs to another user.
-            if (process / "cmdline").read_bytes().startswith(b"ray::"):
+            if is_ray_title((process / "cmdline").read_bytes()):
                 yield from open_files(process)
 
 

@@ -18,6 +18,7 @@ import ray
 from actors import process_files, syscalls
 from actors.hosts import ray_memory, ray_version
 from actors.hosts.ray_internals import tables, worker
+from actors.process_names import RAY_PREFIX
 
 _is_finalizing = sys.is_finalizing
 
@@ -106,8 +107,7 @@ def _option(name: str) -> str:
 
 def set_title(component: str) -> None:
     """Show the component and its cluster in `ps`. Ray would show the latest method call."""
-    # Ray's tools and ours recognize a worker by the prefix.
-    worker.fix_title(f"ray::{component} {ray.get_runtime_context().namespace}")
+    worker.fix_title(f"{RAY_PREFIX}{component} {ray.get_runtime_context().namespace}")
 
 
 def when_idle(wait: Callable[[], None]) -> None:

@@ -12,8 +12,9 @@ from pathlib import Path
 
 from actors.errors import ActorError
 from actors.injection import process_faults
+from actors.process_names import RAY_PREFIX, is_ray_title
 
-_TITLE, _IDLE = b"ray::", b"ray::IDLE"
+_IDLE = f"{RAY_PREFIX}IDLE".encode()
 _MARK = "raykube-pause:"
 _STOP_S = 20.0
 _LOG = re.compile(r"worker-\w+-([0-9a-f]{8})[-_]\d+\.")
@@ -32,7 +33,7 @@ def _pids() -> Iterator[int]:
 
 
 def _signal(pid: int, number: int) -> None:
-    if not _command(pid).startswith(_TITLE):
+    if not is_ray_title(_command(pid)):
         raise ActorError(f"process {pid} is not a Ray worker; the actor may have just exited")
     try:
         os.kill(pid, number)
@@ -80,7 +81,7 @@ def busy_jobs(session: str) -> set[str]:
     jobs = set[str]()
     for pid in _pids():
         command = _command(pid)
-        if command.startswith(_TITLE) and not command.startswith(_IDLE):
+        if is_ray_title(command) and not command.startswith(_IDLE):
             with contextlib.suppress(OSError):
                 files = map(os.path.realpath, Path(f"/proc/{pid}/fd").iterdir())
                 jobs.update(job for file in files if session in file for job in _LOG.findall(file))
