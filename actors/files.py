@@ -30,6 +30,20 @@ def locked(folder: str | Path, operation: int = fcntl.LOCK_EX) -> Iterator[None]
         os.close(lock)
 
 
+def protect_from_cleaning(directory: str, *, wait: bool = True) -> None:
+    """Keep systemd-tmpfiles from removing a directory's old files until this process exits.
+
+    Raises OSError, without `wait` also if the directory is being cleaned.
+    """
+    # The descriptor holds the lock, so it stays open.
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH if wait else fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError:
+        os.close(descriptor)
+        raise
+
+
 def share_lock(path: Path) -> int:
     """Take a shared lock on a file, and return the descriptor that holds the lock."""
     lock = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)

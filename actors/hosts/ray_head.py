@@ -8,7 +8,6 @@ runs `ray stop`, which kills every Ray instance on the host.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import secrets
 import shlex
@@ -23,6 +22,7 @@ from pathlib import Path
 
 from actors import process_files, state_files
 from actors.errors import HostUnavailable
+from actors.files import protect_from_cleaning
 from actors.hosts import ray_cloud_probe, ray_lean, ray_version, ray_worker
 
 MARKER = "RAYKUBE_CLUSTER_FOLDER"
@@ -256,8 +256,7 @@ def hold_files(folder: str) -> None:
     """
     head = load(folder)
     if head is not None and os.path.isdir(head.temp_folder):
-        descriptor = os.open(head.temp_folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        fcntl.flock(descriptor, fcntl.LOCK_SH)
+        protect_from_cleaning(head.temp_folder)
 
 
 def end(head: RayHead, *, timeout_s: float = 10.0) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import select
 import signal
@@ -16,6 +15,7 @@ from dataclasses import dataclass
 import ray
 
 from actors import process_files, syscalls
+from actors.files import protect_from_cleaning
 from actors.hosts import ray_memory, ray_version
 from actors.hosts.ray_internals import tables, worker
 from actors.process_names import RAY_PREFIX
@@ -82,8 +82,7 @@ def end_with_raylet() -> None:
 def hold_session_files() -> None:
     """Keep systemd-tmpfiles from removing old files of Ray's session, such as our code."""
     with contextlib.suppress(OSError):
-        session = os.open(f"{_option('temp-dir')}/session_latest", os.O_RDONLY | os.O_DIRECTORY)
-        fcntl.flock(session, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        protect_from_cleaning(f"{_option('temp-dir')}/session_latest", wait=False)
 
 
 def export_memory_settings() -> None:
