@@ -30,6 +30,7 @@ from cluster.machinery import (
 )
 from cluster.machinery.builtin.service import IP_CLAIMS
 from cluster.machinery.meta import Object
+from cluster.machinery.token_volume import ROOT_CA
 from cluster.storage import aux_store, claims, encoding, service_networks
 from cluster.storage.service_networks import Network
 
@@ -49,7 +50,6 @@ _RECREATED = (
 """API servers create these at their start, with their own addresses."""
 _MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 _SLICE_CONTROLLER = "endpointslice-controller.k8s.io"
-_ROOT_CA = "/kube-root-ca.crt"
 _PREFIXES = (SERVICES, NODES, PODS, ENDPOINTS, SLICES, CIDRS, IP_CLAIMS, VOLUMES)
 PLAIN = b'{"kind"'
 """The start of a value that is neither encrypted nor in another encoding."""
@@ -87,7 +87,7 @@ class Readdressing:
 
     def reads(self, key: bytes) -> bool:
         text = key.decode(errors="replace")
-        is_root_ca = text.startswith(CONFIG_MAPS) and text.endswith(_ROOT_CA)
+        is_root_ca = text.startswith(CONFIG_MAPS) and text.endswith(f"/{ROOT_CA}")
         return is_root_ca or text.startswith(_PREFIXES) or text.startswith(self._dropped)
 
     def changes(self, values: Mapping[bytes, bytes]) -> dict[bytes, bytes | None]:

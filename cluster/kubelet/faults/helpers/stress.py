@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from typing import NoReturn
 
+from actors.injection import CPU_USED
 from cluster.engine.executors.bundle import Json
 from cluster.engine.system import linux
 from cluster.kubelet.faults.helpers import serving
@@ -153,7 +154,7 @@ class Stress(serving.Effect):
         for key, workers in self._workers.items():
             is_memory = "bytes" in workers.rule
             if increase := workers.take_increase():
-                self.observed[key]["MiB allocated" if is_memory else "CPU seconds used"] += increase
+                self.observed[key]["MiB allocated" if is_memory else CPU_USED] += increase
             if is_memory and self._oom_kills > before:
                 self.observed[key]["OOM kills"] += self._oom_kills - before
 
