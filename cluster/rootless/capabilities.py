@@ -58,6 +58,8 @@ class Capabilities:
     logout: str = ""
     apparmor: str = ""
     """How to lift AppArmor's restriction, if the host has it and namespaces are unavailable."""
+    has_tun_device: bool = True
+    """Selects the remedy for `outbound`: without the device, installing a program cannot help."""
 
 
 @dataclass(frozen=True)
@@ -87,7 +89,8 @@ def probe(directory: str, proxy_mode: str, pod_network: str = "") -> Capabilitie
         problems["proot"] = proot.why_not() if proot.is_needed() else ""
         problems["apparmor"] = "" if is_root else apparmor.probe()
     problems["logout"] = logout.probe(has_namespaces=not problems.get("namespaces"))
-    return Capabilities(is_root and not problems.get("namespaces"), **problems)
+    is_root = is_root and not problems.get("namespaces")
+    return Capabilities(is_root, has_tun_device=outbound.has_device(), **problems)
 
 
 def _try_in_namespaces(directory: str, proxy_mode: str) -> dict[str, str]:
@@ -217,6 +220,8 @@ def _network_limitations(host: Capabilities, pod_network: str) -> Iterator[Limit
         yield Limitation("UserspaceProxy", text, "restart the cluster with `--proxy-mode nftables`")
     if pod_network == OWN and host.outbound and not host.nftables:
         text = f"only TCP traffic and DNS queries of pods can leave the cluster ({host.outbound})"
-        needs_device = host.outbound == outbound.NO_DEVICE
-        remedy = "allow this user to open that file" if needs_device else f"{_HELPERS} slirp4netns"
+        if host.has_tun_device:
+            remedy = f"{_HELPERS} slirp4netns"
+        else:
+            remedy = "allow this user to open that file"
         yield Limitation("OutboundTCPOnly", text, remedy)

@@ -14,17 +14,21 @@ from actors.log_file import copy_to_log
 log = logging.getLogger(__name__)
 
 _TUN = "/dev/net/tun"
-NO_DEVICE = f"{_TUN} is not accessible"
 _LINK = "tap0"
 _PREFIX = "169.254.200"
 """A link-local range. The programs' defaults would hide the host's address or 10.0.2.0/24."""
 _START_S = 30.0
 
 
+def has_device() -> bool:
+    """Return whether this user may open the TUN device, which both programs need."""
+    return os.access(_TUN, os.R_OK | os.W_OK)
+
+
 def why_not() -> str:
     """Return why this host can run neither program, or ""."""
-    if not os.access(_TUN, os.R_OK | os.W_OK):
-        return NO_DEVICE
+    if not has_device():
+        return f"{_TUN} is not accessible"
     return "" if commands(0) else "neither slirp4netns nor pasta is installed"
 
 
