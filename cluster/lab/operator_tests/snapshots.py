@@ -177,6 +177,14 @@ def status(obj: Object) -> comparison.Fields:
     }
 
 
+def mentions(value: Any, word: str, *, ignore_case: bool = False) -> bool:
+    """Return whether a word is part of any field name or value inside `value`."""
+    texts = (str(part) for leaf in leaves(value) for part in leaf)
+    if ignore_case:
+        return any(word.lower() in text.lower() for text in texts)
+    return any(word in text for text in texts)
+
+
 def leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     if isinstance(value, dict) and value:
         for key, child in value.items():

@@ -34,7 +34,7 @@ def _occurrences(
 ) -> Iterator[tuple[str, str]]:
     if password in found.log:
         yield "the operator's log", "the log"
-    if password in str(found.example.get("status")):
+    if snapshots.mentions(found.example.get("status"), password):
         yield "the status", "the example's status"
     for obj in found.manifests:
         place = snapshots.place(obj)

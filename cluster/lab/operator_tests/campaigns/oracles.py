@@ -29,6 +29,8 @@ RECOVERY, DELETION, CHECK = "no recovery", "incomplete deletion", "failed check"
 UNHEALTHY, DRIFT, RESTARTED, COLLISION = "unhealthy", "drift", "restart", "collision"
 OUTDATED = "outdated pod"
 _LACKING = re.compile(r'Required value|Invalid value: (""|0|null)')
+_INVALID = " is invalid: "
+"""Separates the object from the causes in the API server's message for status 422."""
 _AREAS_MAX = 2
 
 
@@ -148,9 +150,14 @@ def _has_load_balancer(found: Snapshot) -> bool:
     return any(service["spec"].get("type") == "LoadBalancer" for service in services)
 
 
+def validation_errors(messages: Iterable[str]) -> list[str]:
+    """Return the messages in which the API server rejects an object as invalid."""
+    return [message for message in messages if _INVALID in message]
+
+
 def _is_unexplained(refusal: str, fields: Mapping[str, Any], example: Object) -> bool:
     """Return whether an object is invalid for another reason than the values that were set."""
-    subject, _, causes = refusal.partition(" is invalid: ")
+    subject, _, causes = refusal.partition(_INVALID)
     if not causes:
         return False
     if example and subject.partition(".")[0] == example["kind"]:
@@ -304,10 +311,8 @@ def after_change(
     differences = noise.compare(reference, found)
     kept_claims = {name for name in _extra(differences) if kind_of(name) == CLAIM}
     differences = [each for each in differences if each.object not in kept_claims]
-    if (
-        "pullpolicy"
-        not in str([each.example.get("spec") for each in (found, before or found)]).lower()
-    ):
+    specs = [each.example.get("spec") for each in (found, before or found)]
+    if not snapshots.mentions(specs, "pullPolicy", ignore_case=True):
         # The API server derives the default from the first image's tag, and then keeps it.
         differences = [each for each in differences if not each.field.endswith(".imagePullPolicy")]
     unready = sorted(found.unready - reference.unready)

@@ -13,6 +13,7 @@ from cluster.lab.operator_tests.campaigns.oracles import (
     Noise,
     kinds,
     new_problems,
+    validation_errors,
 )
 from cluster.lab.operator_tests.definition_file import DELETE, Step
 from cluster.lab.operator_tests.results import Symptom
@@ -59,10 +60,10 @@ def after_copy(
     if not has_inputs:
         return None
     if len(step.name) >= LONG_NAME and (problems := new_problems(found, before)):
-        refusals = [text for text in problems if " is invalid: " in text]
+        refusals = validation_errors(problems)
         title = "the operator derives invalid objects from a long name"
         return Symptom(UNHEALTHY, title, refusals, log=found.log) if refusals else None
-    if not found.copies or any(" is invalid: " in text for text in found.refusals.values()):
+    if not found.copies or validation_errors(found.refusals.values()):
         return None
     own, other = _children(found, first), _children(found, found.copies[-1])
     if other and (lacking := {obj["kind"] for obj in own} - {obj["kind"] for obj in other}):

@@ -156,12 +156,23 @@ def _is_translated(
     )
     if usual and old != new and setting.value != 0:
         return True
-    before, after = (
-        str([leaf for leaf in _leaves(each.manifests) if setting.suffix not in leaf[0]])
-        for each in (outcome.example, outcome.found)
-    )
+    # An operator may pass a value on under another name, for example in a container's arguments.
+    before = _count_elsewhere(lacking, setting, outcome.example.manifests)
+    after = _count_elsewhere(lacking, setting, outcome.found.manifests)
+    return any(after[word] > before[word] for word in after)
+
+
+def _count_elsewhere(
+    lacking: Sequence[Leaf], setting: Setting, manifests: Sequence[Object]
+) -> dict[str, int]:
+    """Count each lacking string in the names and values of all fields except the setting's own."""
+    # Shorter strings occur by chance.
     words = [value for _, value in lacking if isinstance(value, str) and len(value) > 2]
-    return any(after.count(word) > before.count(word) for word in words)
+    others = [(path, value) for path, value in _leaves(manifests) if setting.suffix not in path]
+    return {
+        word: sum(path.count(word) + str(value).count(word) for path, value in others)
+        for word in words
+    }
 
 
 def _incomplete_spread(

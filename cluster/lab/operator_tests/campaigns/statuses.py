@@ -6,7 +6,13 @@ import re
 from collections.abc import Iterator, Sequence
 
 from cluster.lab.operator_tests import comparison, snapshots, status_claims
-from cluster.lab.operator_tests.campaigns.oracles import ROUTE, UNHEALTHY, Noise, autoscaled
+from cluster.lab.operator_tests.campaigns.oracles import (
+    ROUTE,
+    UNHEALTHY,
+    Noise,
+    autoscaled,
+    validation_errors,
+)
 from cluster.lab.operator_tests.comparison import MISSING, Difference
 from cluster.lab.operator_tests.definition_file import IgnoreRule
 from cluster.lab.operator_tests.results import Symptom
@@ -66,7 +72,7 @@ def contradictions(ignore: Sequence[IgnoreRule], found: Snapshot) -> Iterator[Sy
         yield Symptom(UNHEALTHY, "the status repeats a condition", details, log=found.log)
     generation = found.example["metadata"].get("generation")
     is_current = generation in (1, status.get("observedGeneration"))
-    refusals = [text for text in found.refusals.values() if " is invalid: " in text]
+    refusals = validation_errors(found.refusals.values())
     if found.copies or status_claims.OBJECTION.search(str(status)):
         return  # The child may belong to a second object, or another condition reports the error.
     if refusals and is_current and _claims(ignore, found) and health.is_ready(found.example):
