@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from cluster.machinery import jsonpath
 from cluster.machinery.meta import Object
@@ -44,11 +44,8 @@ def _ignored_parts(definition: Object) -> Iterator[str]:
                 jsonpath.parse(column.get("jsonPath") or "")
             except jsonpath.PathError as error:
                 yield f"the printer column {column.get('name')!r} stays empty: jsonPath: {error}"
-    pending = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
-    while pending:
-        node = pending.pop()
-        if not isinstance(node, dict):
-            continue
+    roots = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
+    for node in _schemas(roots):
         name = node.get("format")
         if (
             isinstance(name, str)
@@ -56,8 +53,24 @@ def _ignored_parts(definition: Object) -> Iterator[str]:
             and not _is_recognized(name, node.get("type") or "string")
         ):
             yield f'unrecognized format "{name}"'
-        if node.get("type") == "object" and _RULES in repr(node.get("items")):
+        if node.get("type") == "object" and _has_rules(node.get("items")):
             yield f"Kubernetes rejects resources with {_RULES} under an object's items"
+
+
+def _has_rules(items: object) -> bool:
+    # JSON Schema also allows a list of schemas here.
+    roots = items if isinstance(items, list) else [items]
+    return any(_RULES in node for node in _schemas(roots))
+
+
+def _schemas(roots: Iterable[object]) -> Iterator[Object]:
+    """Yield these schemas and all schemas that are nested in them."""
+    pending = list(roots)
+    while pending:
+        node = pending.pop()
+        if not isinstance(node, dict):
+            continue
+        yield node
         pending += [node.get(keyword) for keyword in ("items", "additionalProperties", "not")]
         pending += (node.get("properties") or {}).values()
         for keyword in ("allOf", "anyOf", "oneOf"):

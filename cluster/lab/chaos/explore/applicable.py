@@ -48,7 +48,7 @@ def left_out(applicable: Sequence[Object]) -> Iterator[tuple[str, str]]:
             yield name, variant.explored
         elif variant.injector == "files":
             yield name, "no data volume has three replicas"
-        elif EACH_HTTP_PORT in str(variant.explored):
+        elif variant.injector == "http":
             yield name, "no pod has a port named http, or an HTTP readiness probe"
         else:
             yield name, "no pod has a data volume"
