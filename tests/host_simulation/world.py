@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from loop_clock import run_inline
 from no_trace import NoTrace
 
 from actors import component, ports
-from actors.computation import ComputeThreads
 from actors.control import messages
 from actors.errors import ActorError, HostUnavailable
 from actors.fencing import Term
@@ -41,7 +41,6 @@ from host_simulation.store import Store
 
 NAME = "simulated"
 IDLE_S, HOST_GRACE_S = 20.0, 40.0
-_THREADS = ComputeThreads(1, "unused")
 # Renewals of Leases would be most of the API's requests, and so most of a seed's cost.
 _NODE_GRACE_S = 25.0
 _CLOUD_ELECTION = {"lease_s": 20.0, "renew_s": 15.0, "retry_s": 6.0}
@@ -94,7 +93,7 @@ class HostWorld(World):
         note: Callable[[str], None],
     ) -> None:
         super().__init__(loop, seed, _ignore, _ignore, _ignore, servers=1, managers=1, nodes=0)
-        loop.run_in_executor = _run_inline  # The provider signs certificates in a thread.
+        loop.run_in_executor = run_inline  # The provider signs certificates in a thread.
         self.shape = shape
         self.note = note
         self._violated = violated
@@ -321,7 +320,3 @@ def _ignore(*_arguments: object) -> None:
 
 def _name(function: Callable[..., Any]) -> str:
     return f"{function.__module__}:{function.__name__}"
-
-
-def _run_inline(_executor: object, function: Callable[..., Any], *arguments: Any) -> Any:
-    return VirtualLoop.run_in_executor(asyncio.get_running_loop(), _THREADS, function, *arguments)

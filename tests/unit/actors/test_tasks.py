@@ -10,6 +10,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 import pytest
+from loop_clock import LoopClock
 
 from actors import failures
 from actors.component import ActorSpec, ComponentSpec, Health
@@ -17,21 +18,6 @@ from actors.group import ComponentGroup
 from actors.seams import Seams, system_seams
 from actors.simulation.loop import VirtualLoop
 from actors.tasks import Tasks, alongside, end, wait_for
-
-
-class LoopClock:
-    """The time of the running loop."""
-
-    def now(self) -> float:
-        return asyncio.get_running_loop().time()
-
-    wall = now
-
-    async def sleep(self, delay_s: float) -> None:
-        await asyncio.sleep(delay_s)
-
-    def call_later(self, delay_s: float, callback: Callable[..., Any], *args: Any) -> Any:
-        return asyncio.get_running_loop().call_later(delay_s, callback, *args)
 
 
 def run(test: Callable[[], Coroutine[Any, Any, None]]) -> None:

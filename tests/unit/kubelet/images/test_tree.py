@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 import pytest
-from loop_clock import LoopClock
+from loop_clock import LoopClock, run_inline
 from random_cases import first_seed
 
 from actors.seams import system_seams
@@ -33,10 +33,7 @@ REGISTRY = "registry"
 
 
 class InlineLoop(VirtualLoop):
-    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
-        future = self.create_future()
-        future.set_result(func(*args))
-        return future
+    run_in_executor = staticmethod(run_inline)
 
 
 class Node(Peers):
