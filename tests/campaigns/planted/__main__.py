@@ -51,8 +51,7 @@ def main() -> int:
 
 def _finds_bug(experiment: str, seed: int) -> bool:
     bug = EXPERIMENTS[experiment]
-    with tempfile.TemporaryDirectory(prefix="rk-") as home:
-        result = _run(Path(home), experiment, bug, seed)
+    result = _run(experiment, bug, seed)
     found = bool(result["verdict"] == FAILED)
     told = FAILED if found else f"NOT FOUND, {result['verdict']}"
     print(f"{experiment}: {bug}: {told}: {next(iter(result['reasons']), '')}", flush=True)
@@ -61,16 +60,20 @@ def _finds_bug(experiment: str, seed: int) -> bool:
 
 def _passes_without_bug(experiment: str, seed: int) -> bool:
     """Check that the shortened time limits alone do not fail the experiment on this host."""
-    with tempfile.TemporaryDirectory(prefix="rk-") as home:
-        result = _run(Path(home), experiment, "", seed)
+    result = _run(experiment, "", seed)
     has_passed = bool(result["verdict"] == PASSED)
     reasons = [] if has_passed else result["reasons"]
     print(experiment, "control", result["verdict"], *reasons[:1], sep=": ", flush=True)
     return has_passed
 
 
-def _run(home: Path, experiment: str, bug: str, seed: int) -> Object:
+def _run(experiment: str, bug: str, seed: int) -> Object:
     """Run an experiment on its own cluster with the bug planted, and return the result."""
+    with tempfile.TemporaryDirectory(prefix="rk-") as home:
+        return _run_in(Path(home), experiment, bug, seed)
+
+
+def _run_in(home: Path, experiment: str, bug: str, seed: int) -> Object:
     file = home / f"{experiment}.yaml"
     file.write_bytes(_shortened(experiment))
     try:
