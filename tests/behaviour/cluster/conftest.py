@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import tempfile
 import time
@@ -45,11 +46,24 @@ def cluster() -> Iterator[Cluster]:
         shutil.rmtree(home, ignore_errors=True)
 
 
-@pytest.fixture
-def namespace(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[str]:
-    """A namespace for one test; it is deleted without waiting."""
-    name = "t-" + "".join(c if c.isalnum() else "-" for c in request.node.name.lower())[-50:]
+@contextlib.contextmanager
+def _namespace_for(cluster: Cluster, owner: str) -> Iterator[str]:
+    name = "t-" + "".join(c if c.isalnum() else "-" for c in owner.lower())[-50:]
     name = name.strip("-")
     cluster.kubectl("create", "namespace", name)
     yield name
     cluster.kubectl("delete", "namespace", name, "--wait=false", check=False)
+
+
+@pytest.fixture
+def namespace(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[str]:
+    """A namespace for one test; it is deleted without waiting."""
+    with _namespace_for(cluster, request.node.name) as name:
+        yield name
+
+
+@pytest.fixture(scope="module")
+def module_namespace(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[str]:
+    """A namespace for the objects that the tests of one file share."""
+    with _namespace_for(cluster, request.path.stem) as name:
+        yield name

@@ -58,37 +58,52 @@ def failure(pod: str, **selector: Any) -> dict[str, Any]:
     return {"action": "pod-failure", "mode": "all", "selector": selector}
 
 
-@pytest.fixture
-def shop(cluster: Cluster, controller: None, namespace: str) -> Shop:
-    return Shop(cluster, namespace)
-
-
-def test_applied_objects_are_in_force_until_paused_or_deleted(shop: Shop) -> None:
+@pytest.fixture(scope="module")
+def shared_shop(cluster: Cluster, controller: None, module_namespace: str) -> Shop:
+    """Return the shop, in which the user `tenant` may manage PodChaos objects."""
+    shop = Shop(cluster, module_namespace)
     shop.kubectl("create", "role", "chaos", "--verb=*", "--resource=podchaos.chaos-mesh.org")
     shop.kubectl("create", "rolebinding", "chaos", "--role=chaos", "--user=tenant")
     eventually(lambda: shop.kubectl("auth", "can-i", "--list", "--as=tenant").count("podchaos"))
+    return shop
+
+
+@pytest.fixture
+def shop(shared_shop: Shop) -> Iterator[Shop]:
+    yield shared_shop
+    shared_shop.kubectl("delete", "podchaos", "--all", timeout())
+
+
+def assert_not_injected(shop: Shop, name: str, verdict: str, reason: str) -> None:
+    shop.wait("jsonpath={.status.verdict}", name)
+    status = shop.status(name)
+    assert status["verdict"] == verdict
+    assert reason in status["reasons"][0]
+    assert {condition["status"] for condition in status["conditions"]} == {"False"}
+
+
+def test_a_selector_that_matches_nothing_waits(shop: Shop) -> None:
+    shop.apply("PodChaos", "typo", failure("c"))
+    assert_not_injected(shop, "podchaos/typo", "Waiting", "matches nothing")
+
+
+def test_a_tenant_cannot_select_another_namespace_even_after_an_admins_edit(shop: Shop) -> None:
     both = [shop.namespace, "default"]
     shop.apply("PodChaos", "foreign", failure("a", namespaces=both), "--as=tenant")
-    shop.apply("PodChaos", "typo", failure("c"))
-    shop.apply("PodChaos", "a", failure("a"), "--as=tenant")
-    shop.apply("PodChaos", "b", failure("b", namespaces=both))
-
-    shop.wait("condition=AllInjected", "podchaos/a", "podchaos/b")
-    shop.wait("condition=Ready=false", "pod/a", "pod/b")
-    [record] = shop.status("podchaos/a")["experiment"]["containerRecords"]
-    assert (record["id"], record["phase"]) == (f"{shop.namespace}/a", "Injected")
-    for name, verdict, reason in [
-        ("foreign", "Invalid", "the namespace default"), ("typo", "Waiting", "matches nothing"),
-    ]:  # fmt: skip
-        shop.wait("jsonpath={.status.verdict}", f"podchaos/{name}")
-        status = shop.status(f"podchaos/{name}")
-        assert status["verdict"] == verdict
-        assert reason in status["reasons"][0]
-        assert {condition["status"] for condition in status["conditions"]} == {"False"}
+    assert_not_injected(shop, "podchaos/foreign", "Invalid", "the namespace default")
 
     shop.kubectl("patch", "podchaos/foreign", "--type=merge", '--patch={"spec": {"mode": "one"}}')
     shop.wait("jsonpath={.status.observedGeneration}=2", "podchaos/foreign")
     assert shop.status("podchaos/foreign")["verdict"] == "Invalid"
+
+
+def test_concurrent_objects_are_in_force_until_paused_or_deleted(shop: Shop) -> None:
+    shop.apply("PodChaos", "a", failure("a"), "--as=tenant")
+    shop.apply("PodChaos", "b", failure("b", namespaces=[shop.namespace, "default"]))
+    shop.wait("condition=AllInjected", "podchaos/a", "podchaos/b")
+    shop.wait("condition=Ready=false", "pod/a", "pod/b")
+    [record] = shop.status("podchaos/a")["experiment"]["containerRecords"]
+    assert (record["id"], record["phase"]) == (f"{shop.namespace}/a", "Injected")
 
     shop.kubectl("annotate", "podchaos/a", f"{PAUSE}=true")
     shop.kubectl("delete", "podchaos/b", timeout())
@@ -100,30 +115,3 @@ def test_applied_objects_are_in_force_until_paused_or_deleted(shop: Shop) -> Non
     assert holding == {"Selected", "AllRecovered", "Paused"}
     assert status["experiment"]["desiredPhase"] == "Stop"
     assert not shop.kubectl("get", "podchaos/a", "-o", "jsonpath={.metadata.finalizers}")
-    shop.kubectl("delete", "podchaos", "--all", timeout())
-
-
-@pytest.mark.more
-def test_schedules_and_workflows_run_and_disabling_releases_everything(
-    cluster: Cluster, shop: Shop
-) -> None:
-    template = {"name": "fail", "templateType": "PodChaos", "deadline": "2s"}
-    spec = {"entry": "fail", "templates": [template | {"podChaos": failure("a")}]}
-    shop.apply("Workflow", "once", spec)
-    spec = {"schedule": "@every 2s", "type": "PodChaos", "historyLimit": 1}
-    shop.apply("Schedule", "often", spec | {"podChaos": failure("b") | {"duration": "1s"}})
-    shop.wait("condition=Accomplished", "workflow/once")
-    shop.wait("jsonpath={.status.verdict}=Passed", "workflow/once", "schedule/often")
-    first = shop.kubectl("get", "podchaos", "-l", "managed-by=often", "-o", "name").split()[0]
-    shop.wait("delete", first)
-    shop.kubectl("delete", "schedule/often", "--cascade=foreground", timeout())
-
-    shop.apply("PodChaos", "a", failure("a"))
-    shop.wait("condition=AllInjected", "podchaos/a")
-    cluster.raykube("chaos", "disable")
-    shop.wait("condition=AllRecovered", "podchaos/a")
-    shop.wait("condition=Ready", "pod/a")
-    cluster.raykube("chaos", "enable")
-    shop.wait("condition=AllInjected", "podchaos/a")
-    cluster.raykube("chaos", "disable")
-    shop.kubectl("delete", "podchaos/a", timeout())

@@ -56,30 +56,62 @@ ON_ITS_NODE = '--overrides={"spec": {"nodeName": "node-0", "terminationGracePeri
 """Pins a pod, because the backup also contains the other cluster's nodes."""
 
 
-def test_a_second_cluster_starts_from_a_backup_is_upgraded_and_leaves_nothing(
-    cluster, small, tmp_path
-):
-    backup = str(tmp_path / "backup.db")
+@pytest.fixture(scope="module")
+def backup(cluster, tmp_path_factory):
+    """Return the file of a backup, and a ConfigMap that now exists only in that backup."""
+    file = str(tmp_path_factory.mktemp("backup") / "backup.db")
     cluster.kubectl("create", "configmap", "kept", "--from-literal=key=value")
-    made = cluster.get("configmap", "kept")
-    assert "verified" in cluster.raykube("store", "snapshot", backup).stdout
+    config_map = cluster.get("configmap", "kept")
+    assert "verified" in cluster.raykube("store", "snapshot", file).stdout
     cluster.kubectl("delete", "configmap", "kept")
-    up(small, "--restore", backup)
-    assert small.get("configmap", "kept") == made
-    small.kubectl("label", "configmap", "kept", "changed=yes")
-    small.kubectl("run", "idle", "--image=host", ON_ITS_NODE, "--command", "--", "sleep", "4242")
-    small.kubectl("wait", "--for=condition=Ready", "pod/idle", timeout())
+    return file, config_map
+
+
+@pytest.fixture(scope="module")
+def restored(cluster, backup, tmp_path_factory):
+    """Yield a second cluster that has started from the backup. Its last test deletes it."""
+    file, _ = backup
+    second = Cluster("restored", cluster.home, str(tmp_path_factory.mktemp("restored") / "config"))
+    try:
+        up(second, "--restore", file)
+        yield second
+    finally:
+        second.raykube("down", check=False)
+
+
+@pytest.fixture(scope="module")
+def idle_pod(restored):
+    restored.kubectl("run", "idle", "--image=host", ON_ITS_NODE, "--command", "--", "sleep", "4242")
+    restored.kubectl("wait", "--for=condition=Ready", "pod/idle", timeout())
+    return "idle"
+
+
+def test_a_cluster_from_a_backup_has_its_objects_and_accepts_writes(restored, backup):
+    _, config_map = backup
+    assert restored.get("configmap", "kept") == config_map
+    restored.kubectl("label", "configmap", "kept", "changed=yes")
+
+
+@pytest.mark.usefixtures("idle_pod")
+def test_a_running_copy_leaves_the_nodes_of_the_original_alone(cluster):
     assert len(cluster.get("nodes")["items"]) == 3
-    upgraded = small.raykube("upgrade", "--wait", f"{seconds(120):.0f}s")
+
+
+def test_an_upgrade_restarts_no_container(restored, idle_pod):
+    upgraded = restored.raykube("upgrade", "--wait", f"{seconds(120):.0f}s")
     assert "runs the code that is installed now" in upgraded.stderr
-    assert small.get("pod", "idle")["status"]["containerStatuses"][0]["restartCount"] == 0
-    temp_folder = ray_head.load(str(small.folder)).temp_folder
-    small.raykube("down")
-    assert not small.folder.exists()
+    assert restored.get("pod", idle_pod)["status"]["containerStatuses"][0]["restartCount"] == 0
+
+
+@pytest.mark.usefixtures("idle_pod")
+def test_a_deleted_cluster_leaves_no_file_process_or_mount(restored):
+    temp_folder = ray_head.load(str(restored.folder)).temp_folder
+    restored.raykube("down")
+    assert not restored.folder.exists()
     assert not os.path.exists(temp_folder)
-    assert not os.path.exists(small.kubeconfig)
-    assert processes_naming(str(small.folder)) == []
-    assert str(small.folder) not in Path("/proc/self/mounts").read_text()
+    assert not os.path.exists(restored.kubeconfig)
+    assert processes_naming(str(restored.folder)) == []
+    assert str(restored.folder) not in Path("/proc/self/mounts").read_text()
 
 
 def test_a_backup_that_is_cut_short_is_refused_and_leaves_nothing(cluster, small, tmp_path):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from typing import Any
 
 import pytest
 import rate_limited
@@ -11,32 +12,47 @@ from cluster_commands import Cluster
 from patience import timeout
 
 
-def test_an_operator_and_an_application_are_judged_and_their_usage_is_measured(
-    cluster: Cluster, namespace: str, tmp_path: Path
-) -> None:
+@pytest.fixture(scope="module")
+def result(
+    cluster: Cluster, module_namespace: str, tmp_path_factory: pytest.TempPathFactory
+) -> dict[str, Any]:
+    """Return the result of one run against a correct operator and a correct application."""
+    namespace = module_namespace
     cluster.kubectl("create", "-n", namespace, "-f-", stdin=rate_limited.server(1000))
     cluster.kubectl("rollout", "status", "-n", namespace, "deployment/web", timeout())
     definition = {"name": "crd", "template": json.dumps(rate_limited.DEFINITION)}
     http = {"url": f"http://web.{namespace}.svc:8080/", "contains": "ok"}
     web = {"name": "web", "http": http, "requestsPerSecond": 20, "p99": "20s", "timeout": "25s"}
     profile = rate_limited.profile_option(
-        tmp_path / "profile.yaml",
+        tmp_path_factory.mktemp("stress") / "profile.yaml",
         objects=[definition | {"churnPerSecond": 0}, rate_limited.FOOS | {"churnPerSecond": 5}],
         operator={"command": rate_limited.operator(1000)},
         traffic=[web | {"generators": 2}],
     )
     done = cluster.raykube("stress", profile, "--duration=3s", "-o", "json", check=False)
     assert done.stdout, done.stderr
-    result = json.loads(done.stdout)
+    return json.loads(done.stdout)
+
+
+def test_an_operator_and_an_application_are_judged(result: dict[str, Any]) -> None:
     assert (result["verdict"], result["reasons"]) == ("Passed", [])
     assert result["judged"] == ["application", "operator", "raykube"]
     foos, requests = result["subjects"]
     assert (foos["readyObjects"], requests["requests"]) == (foos["objects"], 60)
+
+
+def test_the_usage_of_both_is_measured(result: dict[str, Any]) -> None:
     assert result["figures"]["operatorRequestsPerObject"] == pytest.approx(1, abs=0.3)
     measured = {each["of"] for each in result["usage"]["subjects"] if each["megabytes"]}
     assert measured == {"operator", "web"}
+
+
+@pytest.mark.usefixtures("result")
+def test_a_run_deletes_its_namespace(cluster: Cluster) -> None:
     assert "namespace/stress\n" not in cluster.out("get", "namespaces", "-o", "name")
 
+
+def test_a_baseline_with_another_load_is_refused(cluster: Cluster, result: dict[str, Any]) -> None:
     refused = cluster.raykube("stress", "--baseline", result["run"], check=False)
     assert (refused.returncode, "its load differs" in refused.stderr) == (2, True)
 

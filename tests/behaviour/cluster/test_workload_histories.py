@@ -48,43 +48,76 @@ POD = {
 }  # fmt: skip
 
 
-def test_a_power_cut_loses_only_unsynced_writes_and_needs_a_prepared_volume(
-    cluster: Cluster, namespace: str, tmp_path: Path
-) -> None:
-    def run(*options: str, names: tuple[str, ...] = (), client: str = "Client") -> tuple[Any, str]:
-        usual = {"kind": "set", "namespace": namespace, "endpoints": [address], "settle": "0s",
-                 "clients": 2, "client": {"python": f"mine.py:{client}"}}  # fmt: skip
-        fault = {"action": "PowerOff", "target": {"pods": {"namespace": namespace}}, "for": "0s"}
-        spec = {"duration": f"{len(names) + 1}s", "load": {"clients": 0},
-                "objectives": {"stableFor": "0s"},
-                "workloads": [usual | {"name": name} for name in names],
-                "faults": [fault | {"after": f"{len(names)}s"}]}  # fmt: skip
+class Database:
+    """The pod `db`, which the tests of power cuts share."""
+
+    def __init__(self, cluster: Cluster, namespace: str, directory: Path) -> None:
+        self._cluster = cluster
+        self.namespace = namespace
+        self._file = directory / "cut.yaml"
+        (directory / "mine.py").write_text(CLIENT)
+        eventually(lambda: cluster.out("get", "serviceaccounts", "-n", namespace, "-o", "name"))
+        cluster.kubectl("create", "-n", namespace, "-f-", stdin=json.dumps(POD))
+        cluster.kubectl("wait", "-n", namespace, "--for=condition=Ready", "pod/db", timeout())
+        self._address = cluster.get("pod/db", "-n", namespace)["status"]["podIP"]
+
+    def cut_power(
+        self, *options: str, names: tuple[str, ...] = (), client: str = "Client"
+    ) -> tuple[Any, str]:
+        """Run an experiment with a workload for each name. Return its result and its progress."""
+        usual = {
+            "kind": "set",
+            "namespace": self.namespace,
+            "endpoints": [self._address],
+            "settle": "0s",
+            "clients": 2,
+            "client": {"python": f"mine.py:{client}"},
+        }
+        target = {"pods": {"namespace": self.namespace}}
+        fault = {"action": "PowerOff", "target": target, "after": f"{len(names)}s", "for": "0s"}
+        spec = {
+            "duration": f"{len(names) + 1}s",
+            "load": {"clients": 0},
+            "objectives": {"stableFor": "0s"},
+            "workloads": [usual | {"name": name} for name in names],
+            "faults": [fault],
+        }
         head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
-        file.write_text(json.dumps(head | {"metadata": {"name": "cut"}, "spec": spec}))
-        done = cluster.raykube("chaos", "run", str(file), "-o", "json", *options, check=False)
+        self._file.write_text(json.dumps(head | {"metadata": {"name": "cut"}, "spec": spec}))
+        command = ("chaos", "run", str(self._file), "-o", "json", *options)
+        done = self._cluster.raykube(*command, check=False)
         assert done.stdout, done.stderr
         return json.loads(done.stdout), done.stderr
 
-    file = tmp_path / "cut.yaml"
-    (tmp_path / "mine.py").write_text(CLIENT)
-    eventually(lambda: cluster.out("get", "serviceaccounts", "-n", namespace, "-o", "name"))
-    cluster.kubectl("create", "-n", namespace, "-f-", stdin=json.dumps(POD))
-    cluster.kubectl("wait", "-n", namespace, "--for=condition=Ready", "pod/db", timeout())
-    address = cluster.get("pod/db", "-n", namespace)["status"]["podIP"]
 
-    result, _ = run(names=("typo",), client="Cleint")
+@pytest.fixture(scope="module")
+def database(
+    cluster: Cluster, module_namespace: str, tmp_path_factory: pytest.TempPathFactory
+) -> Database:
+    return Database(cluster, module_namespace, tmp_path_factory.mktemp("database"))
+
+
+def test_a_misspelled_client_class_is_undecided(database: Database) -> None:
+    result, _ = database.cut_power(names=("typo",), client="Cleint")
     assert (result["verdict"], "Cleint" in result["reasons"][0]) == ("Undecided", True)
-    result, progress = run()
+
+
+def test_a_power_cut_needs_a_prepared_volume(database: Database) -> None:
+    """This test must precede the one that prepares the shared pod's volume."""
+    result, progress = database.cut_power()
     assert (result["verdict"], "not prepared" in result["reasons"][0]) == ("Undecided", True)
     assert progress.index("--prepare-volumes") < progress.index("PowerOff db")
+
+
+def test_a_power_cut_loses_only_unsynced_writes(cluster: Cluster, database: Database) -> None:
     for _ in range(3):  # The kernel's writeback can happen just before the cut.
-        result, _ = run("--prepare-volumes", names=("synced", "cached"))
+        result, _ = database.cut_power("--prepare-volumes", names=("synced", "cached"))
         synced, cached = result["histories"]
         assert synced["verdict"] == "Passed", synced["reasons"]
         if cached["anomalies"]:
             break
     assert (result["verdict"], cached["anomalies"][0]["kind"]) == ("Failed", "lost-write")
-    assert cluster.out("get", "pods,secrets", "-n", namespace, "-o", "name") == "pod/db\n"
+    assert cluster.out("get", "pods,secrets", "-n", database.namespace, "-o", "name") == "pod/db\n"
 
 
 @pytest.mark.needs("redis-server")
