@@ -56,14 +56,14 @@ def test_the_commands_are_available_on_every_host(
     assert "server:" in stranger.raykube("kubeconfig", by_ray)
 
 
-def test_pods_of_two_hosts_reach_each_other_also_after_a_stop(
-    first: Machine, second: Machine
-) -> None:
-    nodes = json.loads(first.kubectl("get", "nodes", "-o", "json"))["items"]
-    addresses = [node["status"]["addresses"][0]["address"] for node in nodes]
-    assert len(set(addresses)) == 2
-    assert all(node["spec"]["providerID"].startswith("ray://") for node in nodes)
-    assert not any(node["spec"].get("taints") for node in nodes)
+@pytest.fixture(scope="module")
+def nodes(first: Machine) -> list[Any]:
+    return json.loads(first.kubectl("get", "nodes", "-o", "json"))["items"]
+
+
+@pytest.fixture(scope="module")
+def web(first: Machine, nodes: list[Any]) -> str:
+    """Start a web server on each node, and return the name of node-1's pod and Service."""
     image = ["--image=any", "--command", "--", "sh", "-c", WEB.format(sys.executable)]
     for node in nodes:
         name = node["metadata"]["name"]
@@ -71,31 +71,60 @@ def test_pods_of_two_hosts_reach_each_other_also_after_a_stop(
         first.kubectl("run", f"on-{name}", f"--overrides={pinned}", *image)
     first.kubectl("wait", "--for=condition=Ready", "pod", "--all", timeout())
     first.kubectl("expose", "pod", "on-node-1", "--port=80", "--target-port=8080")
-    pods = json.loads(first.kubectl("get", "pods", "-o", "json"))["items"]
-    by_name = {pod["metadata"]["name"]: pod["status"]["podIP"] for pod in pods}
-    for asked in (by_name["on-node-1"] + ":8080", "on-node-1"):
-        read = f"import urllib.request as u; print(u.urlopen('http://{asked}/').read())"
-        said = first.kubectl("exec", "on-node-0", "--", sys.executable, "-c", read)
-        assert "on-node-1" in said
-    first.kubectl("patch", "service", "on-node-1", "-p", '{"spec": {"type": "LoadBalancer"}}')
-    port = first.kubectl("get", "service", "on-node-1", "-o", "jsonpath={.spec.ports[0].nodePort}")
+    return "on-node-1"
+
+
+def addresses_of(nodes: list[Any]) -> list[str]:
+    return [node["status"]["addresses"][0]["address"] for node in nodes]
+
+
+def fetch_command(address: str) -> tuple[str, ...]:
+    code = f"import urllib.request as u; print(u.urlopen('http://{address}/').read())"
+    return sys.executable, "-c", code
+
+
+def fetch_from_node_0(first: Machine, address: str) -> str:
+    return first.kubectl("exec", "on-node-0", "--", *fetch_command(address))
+
+
+def test_each_host_has_an_initialized_node_with_its_own_address(nodes: list[Any]) -> None:
+    assert len(set(addresses_of(nodes))) == 2
+    assert all(node["spec"]["providerID"].startswith("ray://") for node in nodes)
+    assert not any(node["spec"].get("taints") for node in nodes)
+
+
+def test_a_pod_reaches_a_pod_of_the_other_host_directly_and_by_its_service(
+    first: Machine, web: str
+) -> None:
+    pod_ip = first.kubectl("get", "pod", web, "-o", "jsonpath={.status.podIP}")
+    assert web in fetch_from_node_0(first, f"{pod_ip}:8080")
+    assert web in fetch_from_node_0(first, web)
+    assert any(name.startswith("rk") for name in links(first, 2))
+
+
+def test_node_ports_and_load_balancers_work_on_and_from_every_host(
+    first: Machine, nodes: list[Any], web: str
+) -> None:
+    first.kubectl("patch", "service", web, "-p", '{"spec": {"type": "LoadBalancer"}}')
+    port = first.kubectl("get", "service", web, "-o", "jsonpath={.spec.ports[0].nodePort}")
     balanced = "--for=jsonpath={.status.loadBalancer.ingress[1].ip}"
-    first.kubectl("wait", balanced, "service/on-node-1", timeout())
-    places = [f"{address}:{number}" for address in addresses for number in (port, 80)]
+    first.kubectl("wait", balanced, f"service/{web}", timeout())
+    places = [f"{address}:{number}" for address in addresses_of(nodes) for number in (port, 80)]
     for number in (1, 2):
         for place in places:  # Including the host without the pod.
-            ask = f"import urllib.request as u; print(u.urlopen('http://{place}').read())"
-            asked = (sys.executable, "-c", ask)
-            eventually(lambda n=number, a=asked: "on-node-1" in first.run(*a, number=n))
-    assert any(name.startswith("rk") for name in links(first, 2))
+            eventually(lambda n=number, p=place: web in first.run(*fetch_command(p), number=n))
+
+
+def test_pods_reach_each_other_again_after_a_power_cut_and_a_stop(
+    first: Machine, second: Machine, web: str
+) -> None:
     kept = first.kubectl("get", "pods", "-o", "jsonpath={.items[*].metadata.uid}")
     assert "killed" in first.raykube("kill", "node-1", "--power-off")
     second.raykube("stop")
     second.raykube("start", f"--wait={seconds(120):.0f}s")
     eventually(lambda: ready_nodes(first) == {"node-0", "node-1"})
     assert first.kubectl("get", "pods", "-o", "jsonpath={.items[*].metadata.uid}") == kept
-    ask_again = ("exec", "on-node-0", "--", sys.executable, "-c", read)
-    eventually(lambda: "on-node-1" in first.kubectl(*ask_again))
+    eventually(lambda: web in fetch_from_node_0(first, web))
 
 
 def test_a_removed_cluster_leaves_nothing_on_any_host(

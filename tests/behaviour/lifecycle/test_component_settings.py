@@ -1,4 +1,7 @@
-"""A cluster from `raykube.up()` and a Cluster file with OIDC, plugins and another DNS name."""
+"""A cluster from `raykube.up()` and a Cluster file with OIDC, plugins and another DNS name.
+
+The tests share the cluster. The last two change its settings and delete it.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -99,35 +103,79 @@ def whoami(cluster: StatefulCluster, token: str) -> str:
     return done.stdout + done.stderr
 
 
-def test_settings_take_effect_and_can_be_changed(monkeypatch: pytest.MonkeyPatch) -> None:
-    with temporary() as cluster, issuer(cluster.home) as (url, token_for):
-        monkeypatch.setenv("RAYKUBE_HOME", str(cluster.directory.parent))
-        monkeypatch.setenv("KUBECONFIG", f"{cluster.home}/kubeconfig")
-        monkeypatch.setenv("PYTHONPATH", str(cluster.home))
+@dataclass(frozen=True)
+class Configured:
+    cluster: StatefulCluster
+    token_for: Callable[[str], str]
+
+    def up(self, *, exist_ok: bool = False) -> raykube.Cluster:
+        config = f"--config={self.cluster.home}/cluster.yaml"
+        return raykube.up(*SMALL, config, ray_address="", exist_ok=exist_ok)
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[Configured]:
+    with (
+        temporary() as cluster,
+        issuer(cluster.home) as (url, token_for),
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        patch.setenv("RAYKUBE_HOME", str(cluster.directory.parent))
+        patch.setenv("KUBECONFIG", f"{cluster.home}/kubeconfig")
+        patch.setenv("PYTHONPATH", str(cluster.home))
         (cluster.home / "cluster.yaml").write_text(CLUSTER_FILE.replace("URL", url))
         (cluster.home / "scheduler.yaml").write_text(SCHEDULER)
         (cluster.home / "own_plugin.py").write_text(PLUGIN)
-        up = partial(raykube.up, *SMALL, f"--config={cluster.home}/cluster.yaml", ray_address="")
-        up(exist_ok=True).close()
-        cluster.fill()
-        assert "ada@example.test" in whoami(cluster, token_for("kubectl"))
-        assert "Unauthorized" in whoami(cluster, token_for("another"))
-        with pytest.raises(raykube.CommandFailed, match="exist_ok=True") as exists:
-            up()
-        assert exists.value.code == 4
-        with (
-            contextlib.closing(up(exist_ok=True)) as kube,
-            pytest.raises(raykube.ApiError, match="external IPs"),
-        ):
-            kube.apply(SERVICE)
+        configured = Configured(cluster, token_for)
+        configured.up(exist_ok=True).close()
+        yield configured
 
-        cluster.raykube("stop")
-        with pytest.raises(raykube.CommandFailed) as stopped:
-            raykube.connect(ray_address="")
-        assert stopped.value.code == 6
-        assert isinstance(stopped.value.__cause__, ClusterStopped)
-        kube = raykube.up("--set=api-server.enable_admission_plugins=null", ray_address="")
+
+@pytest.fixture
+def configured(shared: Configured) -> Iterator[Configured]:
+    yield shared
+    shared.cluster.print_logs()  # pytest shows this output only if the test has failed.
+
+
+def test_a_scheduler_plugin_of_the_user_binds_pods(configured: Configured) -> None:
+    configured.cluster.fill()
+
+
+def test_oidc_tokens_are_accepted_only_for_the_client_id(configured: Configured) -> None:
+    assert "ada@example.test" in whoami(configured.cluster, configured.token_for("kubectl"))
+    assert "Unauthorized" in whoami(configured.cluster, configured.token_for("another"))
+
+
+def test_up_suggests_exist_ok_for_an_existing_cluster(configured: Configured) -> None:
+    with pytest.raises(raykube.CommandFailed, match="exist_ok=True") as exists:
+        configured.up()
+    assert exists.value.code == 4
+
+
+def test_an_enabled_admission_plugin_rejects_objects(configured: Configured) -> None:
+    with (
+        contextlib.closing(configured.up(exist_ok=True)) as kube,
+        pytest.raises(raykube.ApiError, match="external IPs"),
+    ):
         kube.apply(SERVICE)
-        assert "[dev system:authenticated]" in whoami(cluster, token_for("kubectl"))
-        kube.down()
-        assert not cluster.directory.exists()
+
+
+def test_a_stopped_cluster_starts_with_a_changed_setting_and_keeps_the_others(
+    configured: Configured,
+) -> None:
+    configured.cluster.raykube("stop")
+    with pytest.raises(raykube.CommandFailed) as stopped:
+        raykube.connect(ray_address="")
+    assert stopped.value.code == 6
+    assert isinstance(stopped.value.__cause__, ClusterStopped)
+
+    change = "--set=api-server.enable_admission_plugins=null"
+    with contextlib.closing(raykube.up(change, ray_address="")) as kube:
+        kube.apply(SERVICE)
+    identity = whoami(configured.cluster, configured.token_for("kubectl"))
+    assert "[dev system:authenticated]" in identity
+
+
+def test_a_handle_deletes_its_cluster(configured: Configured) -> None:
+    raykube.connect(ray_address="").down()
+    assert not configured.cluster.directory.exists()

@@ -107,6 +107,10 @@ class StatefulCluster:
                 read = partial(api.kubectl, "exec", "deploy/kept", "--", "cat", "/data/file")
                 assert eventually(read, usual_s=120) == "written once\n"
 
+    def print_logs(self) -> None:
+        for log in self.directory.glob("logs/*.log"):
+            print(f"--- {log.name}\n{log.read_text(errors='replace')[-1500:]}")
+
     def processes(self) -> dict[int, str]:
         """Return the command line of each process that has inherited this cluster's home."""
         marker, commands = f"RAYKUBE_HOME={self.directory.parent}".encode(), {}
@@ -125,8 +129,7 @@ def temporary(user: int | None = None) -> Iterator[StatefulCluster]:
     try:
         yield cluster
     except BaseException:
-        for log in cluster.directory.glob("logs/*.log"):
-            print(f"--- {log.name}\n{log.read_text(errors='replace')[-1500:]}")
+        cluster.print_logs()
         raise
     finally:
         cluster.raykube("down", "--all")

@@ -1,7 +1,11 @@
-"""`raykube.up` and `raykube.connect` with a private Ray head."""
+"""`raykube.up` and `raykube.connect` with a private Ray head.
+
+The tests share the cluster, and the last test deletes it.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import socket
 import sys
 import tempfile
@@ -43,36 +47,60 @@ spec:
 """
 
 
-@pytest.fixture
-def home(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    with tempfile.TemporaryDirectory(prefix="rk-") as directory:
-        monkeypatch.setenv("RAYKUBE_HOME", directory)
-        monkeypatch.setenv("KUBECONFIG", f"{directory}/kubeconfig")
-        monkeypatch.delenv("RAY_ADDRESS", raising=False)
-        yield
+@pytest.fixture(scope="module")
+def started() -> Iterator[raykube.Cluster]:
+    with (
+        tempfile.TemporaryDirectory(prefix="rk-") as directory,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        patch.setenv("RAYKUBE_HOME", directory)
+        patch.setenv("KUBECONFIG", f"{directory}/kubeconfig")
+        patch.delenv("RAY_ADDRESS", raising=False)
+        cluster = raykube.up(name="api", nodes=1, members=1)
+        yield cluster
+        if Path(directory, "api").exists():
+            cluster.down()
 
 
-@pytest.mark.usefixtures("home")
-def test_a_program_starts_finds_uses_and_removes_a_cluster(tmp_path: Path) -> None:
-    started = raykube.up(name="api", nodes=1, members=1)
-    try:
-        with pytest.raises(raykube.CommandFailed, match="exists already"):
-            raykube.up(name="api")
-        kube = raykube.connect("api")
-        kube.apply(WEB)
-        kube.wait_ready("pod", "web", timeout_s=seconds())
-        assert kube.logs("web").startswith("one\ntwo\n")
-        assert len(kube.logs("web", tail=1).splitlines()) == 1
-        with pytest.raises(raykube.ApiError, match="not found"):
-            kube.logs("wob")
-        eventually(lambda: socket.create_connection(kube.service_address("web"), 5).close() is None)
-        with pytest.raises(raykube.CommandFailed, match="no-such-experiment"):
-            kube.experiment("no-such-experiment")
-        (file := tmp_path / "experiment.yaml").write_text(EXPERIMENT)
-        result = kube.experiment(file)
-        assert result["verdict"] == "Passed", result
-        kube.close()
-    finally:
-        started.down()
+@pytest.fixture(scope="module")
+def kube(started: raykube.Cluster) -> Iterator[raykube.Cluster]:
+    """Yield a second handle, which has found the cluster by its name and started the pod `web`."""
+    with contextlib.closing(raykube.connect("api")) as connected:
+        connected.apply(WEB)
+        connected.wait_ready("pod", "web", timeout_s=seconds())
+        yield connected
+
+
+@pytest.mark.usefixtures("started")
+def test_up_refuses_the_name_of_an_existing_cluster() -> None:
+    with pytest.raises(raykube.CommandFailed, match="exists already"):
+        raykube.up(name="api")
+
+
+def test_logs_are_read_whole_or_by_their_tail(kube: raykube.Cluster) -> None:
+    assert kube.logs("web").startswith("one\ntwo\n")
+    assert len(kube.logs("web", tail=1).splitlines()) == 1
+    with pytest.raises(raykube.ApiError, match="not found"):
+        kube.logs("wob")
+
+
+def test_the_address_of_a_service_accepts_connections(kube: raykube.Cluster) -> None:
+    eventually(lambda: socket.create_connection(kube.service_address("web"), 5).close() is None)
+
+
+def test_an_unknown_experiment_is_an_error(kube: raykube.Cluster) -> None:
+    with pytest.raises(raykube.CommandFailed, match="no-such-experiment"):
+        kube.experiment("no-such-experiment")
+
+
+def test_an_experiment_returns_its_result(kube: raykube.Cluster, tmp_path: Path) -> None:
+    file = tmp_path / "experiment.yaml"
+    file.write_text(EXPERIMENT)
+    result = kube.experiment(file)
+    assert result["verdict"] == "Passed", result
+
+
+def test_a_deleted_cluster_is_not_found(started: raykube.Cluster) -> None:
+    started.down()
     with pytest.raises(raykube.CommandFailed, match="no cluster named api"):
         raykube.connect("api")
