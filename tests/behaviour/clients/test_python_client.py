@@ -295,7 +295,9 @@ def test_one_leader_at_a_time(connection: Any, cluster: Any, namespace: str) -> 
             process.communicate()
 
 
-def test_tokens_and_access_reviews(connection: Any, cluster: Any, namespace: str) -> None:
+def test_a_token_authenticates_its_service_account(
+    connection: Any, cluster: Any, namespace: str
+) -> None:
     core = client.CoreV1Api(connection)
     core.create_namespaced_service_account(namespace, {"metadata": {"name": "robot"}})
     request = {"spec": {"expirationSeconds": 600}}
@@ -310,6 +312,9 @@ def test_tokens_and_access_reviews(connection: Any, cluster: Any, namespace: str
         assert refused.value.status == 403
         who = client.AuthenticationV1Api(robot).create_self_subject_review({})
         assert who.status.user_info.username == f"system:serviceaccount:{namespace}:robot"
+
+
+def test_an_access_review_allows_an_administrator(connection: Any) -> None:
     review = client.V1SubjectAccessReview(
         spec=client.V1SubjectAccessReviewSpec(
             user="admin", groups=["system:masters"],

@@ -132,6 +132,18 @@ def test_an_error_names_its_instruction(
         build(text)
 
 
+LINKED_LIB = (
+    f"FROM {IMAGE}\nRUN mkdir -p /usr/lib /x/usr/old && rm -rf /lib && ln -s usr/lib /lib\n"
+)
+
+
+def test_copy_refuses_to_replace_a_link_with_a_subdirectory(build: Build, context: Path) -> None:
+    (context / "tree/lib").mkdir(parents=True)
+    (context / "tree/lib/plugin").write_text("plugin")
+    with pytest.raises(raykube.ImageError, match="such a link: copy to its target usr/lib"):
+        build(f"{LINKED_LIB}COPY tree /\n")
+
+
 def test_copy_follows_the_images_links_and_add_unpacks_archives(
     build: Build, context: Path
 ) -> None:
@@ -147,11 +159,8 @@ def test_copy_follows_the_images_links_and_add_unpacks_archives(
         archive.addfile(tarfile.TarInfo("up/linked"))
     (context / "links").mkdir()
     (context / "links/usr").symlink_to("opt")
-    base = f"FROM {IMAGE}\nRUN mkdir -p /usr/lib /x/usr/old && rm -rf /lib && ln -s usr/lib /lib\n"
-    with pytest.raises(raykube.ImageError, match="such a link: copy to its target usr/lib"):
-        build(f"{base}COPY tree /\n")
     image = build(
-        f"{base}"
+        f"{LINKED_LIB}"
         "COPY tree/lib /lib\n"
         "COPY links /x\n"
         "ADD data.tgz /data\n"

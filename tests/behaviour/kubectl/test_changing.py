@@ -207,9 +207,16 @@ def test_patches_of_three_types_and_of_subresources(kubectl: Any, wire: Any) -> 
             '{"status":{"collisionCount":7}, "spec":{"replicas":9}}')  # fmt: skip
     found = kubectl.get("deployment", "d")
     assert (found["spec"]["replicas"], found["status"]["collisionCount"]) == (3, 7)
+
+
+def test_a_patch_without_effect_is_reported(kubectl: Any) -> None:
     kubectl("create", "configmap", "same", "--from-literal=a=b")
     said = kubectl("patch", "configmap", "same", "-p", '{"data":{"a":"b"}}')
     assert said == "configmap/same patched (no change)\n"
+
+
+def test_a_patch_that_cannot_be_applied_is_rejected(kubectl: Any) -> None:
+    kubectl("create", "deployment", "d", "--image=i:1")
     test = '[{"op":"test","path":"/metadata/name","value":"x"}]'
     said = kubectl("patch", "deployment", "d", "--type=json", "-p", test, ok=False)
     assert "The request is invalid: the server rejected our request due to an error in our" in said
@@ -220,8 +227,8 @@ def test_patches_of_three_types_and_of_subresources(kubectl: Any, wire: Any) -> 
     )
 
 
-def test_label_and_annotate(kubectl: Any, wire: Any) -> None:
-    """Covers kubectl label, annotate."""
+def test_label(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl label."""
     kubectl("create", "configmap", "c")
     assert kubectl("label", "configmap", "c", "a=b") == "configmap/c labeled\n"
     assert kubectl.request("PATCH").content_type == wire.merge
@@ -232,13 +239,18 @@ def test_label_and_annotate(kubectl: Any, wire: Any) -> None:
     assert kubectl("label", "configmap", "c", "a-") == "configmap/c unlabeled\n"
     said = kubectl("label", "configmap", "c", "x=1", "--resource-version=1", ok=False)
     assert "(Conflict)" in said
-    assert kubectl("annotate", "configmap", "c", "n=1") == "configmap/c annotated\n"
-    assert kubectl("annotate", "configmap", "c", "--list") == "n=1\n"
-    assert kubectl("annotate", "configmap", "c", "n-") == "configmap/c annotated\n"
     kubectl("label", "configmaps", "--all", "all=1")
     assert kubectl("get", "cm", "-l", "all=1", "-o", "name").count("\n") >= 1
     said = kubectl("label", "configmap", "c", "a=-bad-", ok=False)
     assert "a valid label must be an empty string or consist of alphanumeric characters" in said
+
+
+def test_annotate(kubectl: Any) -> None:
+    """Covers kubectl annotate."""
+    kubectl("create", "configmap", "c")
+    assert kubectl("annotate", "configmap", "c", "n=1") == "configmap/c annotated\n"
+    assert kubectl("annotate", "configmap", "c", "--list") == "n=1\n"
+    assert kubectl("annotate", "configmap", "c", "n-") == "configmap/c annotated\n"
 
 
 def test_diff_shows_what_apply_would_do(kubectl: Any) -> None:

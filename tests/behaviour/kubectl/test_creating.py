@@ -95,11 +95,15 @@ def test_a_dry_run_of_create_stores_nothing(kubectl: Any, command: str) -> None:
     assert "not found" in kubectl("get", resource, name, ok=False)
 
 
-def test_create_namespace_and_token(kubectl: Any, wire: Any) -> None:
-    """Covers kubectl create namespace, token."""
+def test_create_namespace(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl create namespace."""
     kubectl("create", "namespace", "made-by-flags")
     assert kubectl.request("POST").content_type == wire.protobuf
     kubectl("delete", "namespace", "made-by-flags")
+
+
+def test_create_token(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl create token."""
     kubectl("create", "serviceaccount", "robot")
     token = kubectl("create", "token", "robot", "--duration=600s", "--audience=vault").strip()
     asked = kubectl.request("POST", "/serviceaccounts/robot/token")

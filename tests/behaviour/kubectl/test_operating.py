@@ -32,14 +32,18 @@ def node(kubectl: Any) -> Any:
     kubectl("delete", "node", name)
 
 
-def test_cordon_and_taint_patch_the_node(kubectl: Any, node: str, wire: Any) -> None:
-    """Covers kubectl cordon, uncordon, taint."""
+def test_cordon_patches_the_node(kubectl: Any, node: str, wire: Any) -> None:
+    """Covers kubectl cordon, uncordon."""
     assert kubectl("cordon", node) == f"node/{node} cordoned\n"
     patch = kubectl.request("PATCH")
     assert (patch.content_type, patch.json) == (wire.strategic, {"spec": {"unschedulable": True}})
     assert kubectl("cordon", node) == f"node/{node} already cordoned\n"
     assert "SchedulingDisabled" in kubectl("get", "node", node)
     assert kubectl("uncordon", node) == f"node/{node} uncordoned\n"
+
+
+def test_taint_patches_the_node(kubectl: Any, node: str, wire: Any) -> None:
+    """Covers kubectl taint."""
     assert kubectl("taint", "node", node, "a=b:NoSchedule") == f"node/{node} tainted\n"
     assert kubectl.request("PATCH").content_type == wire.strategic
     said = kubectl("taint", "node", node, "a=c:NoSchedule", ok=False)
@@ -145,8 +149,8 @@ def test_certificates_are_approved_and_denied(kubectl: Any, wire: Any) -> None:
     kubectl("delete", "csr", "bob", "eve")
 
 
-def test_auth_can_i_and_whoami(kubectl: Any, wire: Any) -> None:
-    """Covers kubectl auth can-i, whoami."""
+def test_auth_can_i(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl auth can-i."""
     assert kubectl("auth", "can-i", "create", "pods") == "yes\n"
     asked = kubectl.request("POST", "/selfsubjectaccessreviews")
     assert asked.content_type == wire.protobuf
@@ -161,6 +165,10 @@ def test_auth_can_i_and_whoami(kubectl: Any, wire: Any) -> None:
     assert kubectl.request("POST", "/selfsubjectrulesreviews").content_type == wire.protobuf
     row = next(line for line in listed.splitlines() if line.startswith("pods "))
     assert row.split()[-2:] == ["[get", "list]"]
+
+
+def test_auth_whoami(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl auth whoami."""
     who = kubectl("auth", "whoami", "--as=x", "--as-group=g", "--as-uid=7", "-o", "json")
     assert kubectl.request("POST", "/selfsubjectreviews").content_type == wire.protobuf
     info = json.loads(who)["status"]["userInfo"]

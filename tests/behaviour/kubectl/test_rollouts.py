@@ -92,7 +92,7 @@ def test_scale_with_preconditions(kubectl: Any, web: str, wire: Any) -> None:
     assert kubectl.get("deployment", "web")["spec"]["replicas"] == 0
 
 
-def test_wait_for_conditions_fields_creation_and_deletion(kubectl: Any, web: str) -> None:
+def test_wait_for_conditions_and_fields(kubectl: Any, web: str) -> None:
     """Covers kubectl wait."""
     kubectl.until(web, "--for=condition=Available")
     listed = [s for s in kubectl.sent if s.path.endswith("/deployments")]
@@ -101,6 +101,9 @@ def test_wait_for_conditions_fields_creation_and_deletion(kubectl: Any, web: str
     kubectl.until("pod", "-l", "app=web", "--for=condition=Ready")
     said = kubectl("wait", web, "--for=condition=Nonsense", "--timeout=1s", ok=False)
     assert "timed out waiting for the condition on deployments/web" in said
+
+
+def test_wait_for_creation_and_deletion(kubectl: Any) -> None:
     waiting = ["wait", "configmap/later", "--for=create", timeout(), "-n", kubectl.namespace]
     with subprocess.Popen(
         kubectl.cluster.command(*waiting), stdout=subprocess.PIPE, text=True

@@ -450,15 +450,11 @@ def test_a_service_is_port_forwarded_and_a_killed_client_is_cleaned_up(streams: 
     held.close()
 
 
-def test_logs_are_chosen_by_label_time_tail_and_attempt(cluster: Cluster) -> None:
+def test_logs_are_chosen_by_label_time_and_tail(cluster: Cluster) -> None:
     for name in ("talk-a", "talk-b"):
         one = pod(name, "sh", "-c", f"echo {name} one; echo {name} two; sleep 1000")
         one["metadata"]["labels"] = {"talks": "yes"}
         cluster.apply(one)
-    script = "date +%s%N; [ -e /kept/once ] && exec sleep 1000; touch /kept/once; exit 1"
-    kept = {"volumeMounts": [{"name": "kept", "mountPath": "/kept"}]}
-    volumes = [{"name": "kept", "emptyDir": {}}]
-    cluster.apply(pod("again", "sh", "-c", script, container=kept, volumes=volumes))
     for name in ("talk-a", "talk-b"):
         cluster.wait(name, "condition=Ready")
     last_lines = ("logs", "-l", "talks=yes", "--prefix", "--tail=1")
@@ -471,13 +467,19 @@ def test_logs_are_chosen_by_label_time_tail_and_attempt(cluster: Cluster) -> Non
     assert cluster.kubectl("logs", "talk-a", f"--since-time={future}") == ""
     stamped = cluster.kubectl("logs", "talk-a", "--timestamps").splitlines()[0]
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z talk-a one", stamped)
-    eventually(
-        lambda: cluster.get("pod", "again")["status"]["containerStatuses"][0]["restartCount"] > 0
-    )
+    cluster.kubectl("delete", "pod", "talk-a", "talk-b", "--grace-period=0", "--force")
+
+
+def test_logs_of_the_previous_attempt_are_kept(cluster: Cluster) -> None:
+    script = "date +%s%N; [ -e /kept/once ] && exec sleep 1000; touch /kept/once; exit 1"
+    kept = {"volumeMounts": [{"name": "kept", "mountPath": "/kept"}]}
+    volumes = [{"name": "kept", "emptyDir": {}}]
+    cluster.apply(pod("again", "sh", "-c", script, container=kept, volumes=volumes))
+    cluster.wait("again", "jsonpath={.status.containerStatuses[0].restartCount}=1")
     eventually(lambda: cluster.kubectl("logs", "again") != "")
     now, before = cluster.kubectl("logs", "again"), cluster.kubectl("logs", "again", "-p")
     assert int(before) < int(now)
-    cluster.kubectl("delete", "pod", "again", "talk-a", "talk-b", "--grace-period=0", "--force")
+    cluster.kubectl("delete", "pod", "again", "--grace-period=0", "--force")
 
 
 def test_a_copy_of_a_pod_can_be_debugged(streams: Streams) -> None:
