@@ -62,9 +62,14 @@ spec:
 """
 
 
-@pytest.fixture(params=["root", "ordinary"])
+def wait_option() -> str:
+    return f"--wait={seconds(200):.0f}s"
+
+
+@pytest.fixture(scope="module", params=["root", "ordinary"])
 @fixture_needs("other-user", "haproxy", "docker-registry")
 def own(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """Yield a cluster with the pod `web`, its Service and its Ingress."""
     home = tempfile.mkdtemp(prefix="rk-")
     Path(home, "site").mkdir()
     Path(home, "site/index.html").write_text("hello")
@@ -76,6 +81,12 @@ def own(request: pytest.FixtureRequest) -> Iterator[Cluster]:
             os.chown(path, OrdinaryCluster.USER, OrdinaryCluster.USER)
         cluster = OrdinaryCluster("habits", home, f"{home}/kubeconfig")
     try:
+        files = (f"--config={home}/kind.yaml", f"--kubeconfig={cluster.kubeconfig}")
+        cluster.raykube("create", "cluster", *files, "--local-registry=15001", wait_option())
+        cluster.kubectl("apply", "-f", "-", stdin=WEB)
+        cluster.kubectl("expose", "pod", "web", "--port=8000", "--protocol=TCP")
+        cluster.kubectl("create", "ingress", "web", "--rule=/*=web:8000")
+        cluster.kubectl("wait", "--for=condition=Ready", "pod/web", timeout())
         yield cluster
     finally:
         cluster.raykube("down", check=False)
@@ -100,20 +111,33 @@ def node_names(cluster: Cluster) -> list[str]:
     return [node["metadata"]["name"] for node in cluster.get("nodes")["items"]]
 
 
-def test_a_kind_config_publishes_ports_while_nodes_are_added_and_removed(
-    own: Cluster,
-) -> None:
-    wait = f"--wait={seconds(200):.0f}s"
-    files = (f"--config={own.home}/kind.yaml", f"--kubeconfig={own.kubeconfig}")
-    own.raykube("create", "cluster", *files, "--local-registry=15001", wait)
+def test_runtime_config_enables_an_api_version(own: Cluster) -> None:
     assert "admissionregistration.k8s.io/v1beta1" in own.out("api-versions")
+
+
+def test_the_local_registry_is_announced(own: Cluster) -> None:
     assert "localhost:15001" in own.out("get", "configmaps", "-n", "kube-public", "-o", "yaml")
-    own.kubectl("apply", "-f", "-", stdin=WEB)
-    own.kubectl("expose", "pod", "web", "--port=8000", "--protocol=TCP")
-    own.kubectl("create", "ingress", "web", "--rule=/*=web:8000")
-    own.kubectl("wait", "--for=condition=Ready", "pod/web", timeout())
+
+
+@pytest.mark.usefixtures("own")
+def test_port_mappings_and_the_registry_are_published() -> None:
     check_ports()
+
+
+def test_an_extra_mount_can_be_read_only(own: Cluster) -> None:
     assert "Read-only" in own.kubectl("exec", "web", "--", "touch", "/site/x", check=False).stderr
+
+
+def test_exported_logs_include_pods_and_events(own: Cluster) -> None:
+    eventually(lambda: "listening" in own.out("logs", "web"))
+    own.raykube("export", "logs", f"{own.home}/out")
+    (log,) = Path(own.home).glob("out/pods/default_web_*/web/0.log")
+    assert "listening" in log.read_text()
+    assert "Scheduled" in Path(own.home, "out/events.txt").read_text()
+
+
+def test_changes_of_nodes_leave_ports_published_and_survive_a_restart(own: Cluster) -> None:
+    wait = wait_option()
     container = own.get("pod", "web")["status"]["containerStatuses"][0]["containerID"]
 
     assert own.raykube("nodes", "add", "2", "--label=tier=new", wait).stdout == "node-2\nnode-3\n"
@@ -132,10 +156,6 @@ def test_a_kind_config_publishes_ports_while_nodes_are_added_and_removed(
     check_ports()
     assert own.get("pod", "web")["status"]["containerStatuses"][0]["containerID"] == container
 
-    own.raykube("export", "logs", f"{own.home}/out")
-    (log,) = Path(own.home).glob("out/pods/default_web_*/web/0.log")
-    assert "listening" in log.read_text()
-    assert "Scheduled" in Path(own.home, "out/events.txt").read_text()
     eventually(lambda: own.raykube("doctor", check=False).returncode == 0)
 
     own.raykube("stop")

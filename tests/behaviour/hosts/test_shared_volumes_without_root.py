@@ -28,7 +28,7 @@ IMAGE = "registry.test/box:1"
 
 class Session:
     def __init__(self, hosts: Hosts, *options: str) -> None:
-        self._hosts = hosts
+        self.hosts = hosts
         self.user: Machine = login(hosts)
         small = ("--members=1", "--no-metrics", "--no-ingress", "--host-files=never")
         self.user.raykube("up", *small, *options, f"--wait={seconds(120):.0f}s")
@@ -36,9 +36,25 @@ class Session:
         self.user.raykube("images", "load", str(archive))
 
     def create(self, *objects: dict[str, Any]) -> None:
-        path = self._hosts.shared / "objects.json"
+        path = self.hosts.shared / "objects.json"
         path.write_text("\n".join(map(json.dumps, objects)))
         self.user.kubectl("create", "--validate=ignore", "-f", str(path))
+
+    def create_class(self, name: str, directory: str, **fields: str) -> None:
+        """Create a directory on every host, and a StorageClass that names the directory."""
+        for number in self.hosts.numbers:
+            login(self.hosts, number).run("mkdir", "-p", directory)
+        storage_class = {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": {"name": name},
+            "provisioner": shared_volumes.PROVISIONER,
+            "parameters": {"directory": directory},
+        }
+        self.create(storage_class | fields)
+
+    def print_state(self) -> None:
+        print(self.user.kubectl("get", "events,pods,pv", "-A"))
 
     def start_pod(self, node: str, claim_name: str, script: str) -> str:
         """Start a pod whose files belong to a subordinate ID, if the user has any."""
@@ -83,7 +99,7 @@ def session_on(hosts: Hosts, *options: str) -> Iterator[Session]:
     try:
         yield session
     except BaseException:
-        print(session.user.kubectl("get", "events,pods,pv", "-A"))
+        session.print_state()
         raise
 
 
@@ -102,39 +118,50 @@ def test_the_nodes_of_a_host_share_a_claim_of_the_default_class(profile: str) ->
         session.user.run("test", "!", "-e", directory)
 
 
-def test_hosts_share_their_home_and_a_named_directory_but_not_a_local_one() -> None:
+@pytest.fixture(scope="module")
+def slurm() -> Iterator[Session]:
+    """Yield a cluster on two hosts. Tests with hosts of their own must come earlier."""
     with (
         profile_hosts("slurm", 2, registry=False) as hosts,
         session_on(hosts, "--ray-address=auto", "--nodes=auto") as session,
     ):
         eventually(lambda: len(ready_nodes(session.user)) == 2)
-        first, second = sorted(ready_nodes(session.user))
-        directories = {"shared": f"{hosts.shared}/volumes", "unshared": "/tmp/volumes"}
-        for name, directory in directories.items():
-            for number in hosts.numbers:
-                login(hosts, number).run("mkdir", "-p", directory)
-            storage_class = {
-                "apiVersion": "storage.k8s.io/v1",
-                "kind": "StorageClass",
-                "metadata": {"name": name},
-                "provisioner": shared_volumes.PROVISIONER,
-                "parameters": {"directory": directory},
-            }
-            if name == "unshared":  # The first pod's host must be the one that gets the volume.
-                storage_class["volumeBindingMode"] = "WaitForFirstConsumer"
-            session.create(storage_class)
-        session.check_sharing("home", first, second)
-        session.check_sharing("shared", second, first, storageClassName="shared")
-        session.check_concurrent_writers("shared", first, second)
-        session.delete_claim("shared")
-        assert session.user.run("ls", "-A", directories["shared"]) == ".raykube-id\n"
+        yield session
 
-        session.create(claim("local", accessModes=["ReadWriteMany"], storageClassName="unshared"))
-        session.run_pod(first, "local", "touch /data/file")
-        refused = session.start_pod(second, "local", "true")
-        remedy = "mount the same file system there"
-        eventually(lambda: remedy in session.user.kubectl("get", "events"))
-        phase = session.user.kubectl("get", "pod", refused, "-o=jsonpath={.status.phase}")
-        assert phase == "Pending"
-        listings = [login(hosts, n).run("ls", "-A", directories["unshared"]) for n in hosts.numbers]
-        assert listings.count("") == 1, "only the first pod's host may have files"
+
+@pytest.fixture
+def session(slurm: Session) -> Iterator[Session]:
+    yield slurm
+    slurm.print_state()  # pytest shows this output only if the test has failed.
+
+
+def test_hosts_with_one_home_share_a_claim_of_the_default_class(session: Session) -> None:
+    first, second = sorted(ready_nodes(session.user))
+    session.check_sharing("home", first, second)
+
+
+def test_hosts_share_a_named_directory(session: Session) -> None:
+    first, second = sorted(ready_nodes(session.user))
+    directory = f"{session.hosts.shared}/volumes"
+    session.create_class("shared", directory)
+    session.check_sharing("shared", second, first, storageClassName="shared")
+    session.check_concurrent_writers("shared", first, second)
+    session.delete_claim("shared")
+    assert session.user.run("ls", "-A", directory) == ".raykube-id\n"
+
+
+def test_a_local_directory_is_refused_on_the_second_host(session: Session) -> None:
+    first, second = sorted(ready_nodes(session.user))
+    directory = "/tmp/volumes"
+    # The first pod's host must be the one that gets the volume.
+    session.create_class("unshared", directory, volumeBindingMode="WaitForFirstConsumer")
+    session.create(claim("local", accessModes=["ReadWriteMany"], storageClassName="unshared"))
+    session.run_pod(first, "local", "touch /data/file")
+    refused = session.start_pod(second, "local", "true")
+    remedy = "mount the same file system there"
+    eventually(lambda: remedy in session.user.kubectl("get", "events"))
+    phase = session.user.kubectl("get", "pod", refused, "-o=jsonpath={.status.phase}")
+    assert phase == "Pending"
+    hosts = session.hosts
+    listings = [login(hosts, number).run("ls", "-A", directory) for number in hosts.numbers]
+    assert listings.count("") == 1, "only the first pod's host may have files"
