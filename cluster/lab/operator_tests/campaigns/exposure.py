@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator, Sequence
 
@@ -19,10 +18,12 @@ _DISTINCT = re.compile(r"(?=.*\d)\S{8,}")
 
 
 def exposed(ignore: Sequence[IgnoreRule], found: Snapshot) -> Iterator[Symptom]:
-    public = json.dumps([found.example.get("spec"), *map(meta.name, found.manifests)])
+    public = [found.example.get("spec"), *map(meta.name, found.manifests)]
     for secret in children.of_kind((*found.manifests, *found.others), "Secret"):
         for key, password in children.data(secret).items():
-            if not (_KEY.search(key) and _DISTINCT.fullmatch(password)) or password in public:
+            if not (_KEY.search(key) and _DISTINCT.fullmatch(password)):
+                continue
+            if snapshots.mentions(public, password):
                 continue
             for kind, place in _occurrences(ignore, found, password):
                 details = [f"the value of {key} in {snapshots.place(secret)} appears in {place}"]

@@ -315,6 +315,7 @@ def test_a_users_secret_must_keep_its_data(stored: Object, verb: str) -> None:
         ("password", "postgres", {}, False),
         ("username", "s3cr3t-text", {}, False),
         ("password", "s3cr3t-text", {"password": "s3cr3t-text"}, False),
+        ("password", 's3cr3t"text', {"password": 's3cr3t"text'}, False),
     ],
 )
 def test_a_password_stays_in_secrets(key: str, value: str, spec: Object, is_bug: bool) -> None:
