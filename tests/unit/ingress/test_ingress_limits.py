@@ -27,6 +27,7 @@ def test_source_ranges_fail_closed_where_client_addresses_are_hidden() -> None:
         found = ingresses.wanted(guarded, ReferenceTargets(SERVICES, {}, sees_clients=sees_clients))
         assert any(route.backends[0][1].service for route in found.routes) == sees_clients
         assert bool(found.problems) != sees_clients
+        assert all(problem.is_local for problem in found.problems)
 
 
 def test_the_ingress_that_exceeds_the_pattern_limit_is_closed() -> None:
