@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import select
 import signal
@@ -16,8 +15,10 @@ from dataclasses import dataclass
 import ray
 
 from actors import process_files, syscalls
+from actors.files import protect_from_cleaning
 from actors.hosts import ray_memory, ray_version
 from actors.hosts.ray_internals import tables, worker
+from actors.process_names import RAY_PREFIX
 
 _is_finalizing = sys.is_finalizing
 
@@ -81,8 +82,7 @@ def end_with_raylet() -> None:
 def hold_session_files() -> None:
     """Keep systemd-tmpfiles from removing old files of Ray's session, such as our code."""
     with contextlib.suppress(OSError):
-        session = os.open(f"{_option('temp-dir')}/session_latest", os.O_RDONLY | os.O_DIRECTORY)
-        fcntl.flock(session, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        protect_from_cleaning(f"{_option('temp-dir')}/session_latest", wait=False)
 
 
 def export_memory_settings() -> None:
@@ -106,8 +106,7 @@ def _option(name: str) -> str:
 
 def set_title(component: str) -> None:
     """Show the component and its cluster in `ps`. Ray would show the latest method call."""
-    # Ray's tools and ours recognize a worker by the prefix.
-    worker.fix_title(f"ray::{component} {ray.get_runtime_context().namespace}")
+    worker.fix_title(f"{RAY_PREFIX}{component} {ray.get_runtime_context().namespace}")
 
 
 def when_idle(wait: Callable[[], None]) -> None:
