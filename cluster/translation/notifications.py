@@ -62,7 +62,8 @@ def add_descriptor(
     """
     mode = 0 if number is None else _SET_DESCRIPTOR
     request = bytearray(_ADDITION.pack(call_id, mode, source, number or 0, flags))
-    return fcntl.ioctl(listener, _ADD_DESCRIPTOR, request)
+    number_in_caller: int = fcntl.ioctl(listener, _ADD_DESCRIPTOR, request)
+    return number_in_caller
 
 
 class Call:
