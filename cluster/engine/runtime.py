@@ -68,7 +68,7 @@ from cluster.engine.sandboxes import pod_directories, pod_ipc
 from cluster.engine.sandboxes.pod_networks import PodNetworks
 from cluster.engine.shim import legacy
 from cluster.engine.shim.shim import KILL_NOW
-from cluster.engine.system import id_maps, landlock
+from cluster.engine.system import id_maps, landlock, owner_marks
 from cluster.engine.system.host import kernel_version
 from cluster.machinery import declared_features
 from cluster.machinery.node_commands import Spec
@@ -531,6 +531,7 @@ class ProcessRuntime:
         if not (target := spec.target_id or self._holders.get(spec.pod_uid, "")):
             return found | {"pid": ""}
         try:
+            owner_marks.give_up(self._folders[target])
             return found | {"pid": f"/proc/{bundle.init_pid(self._folders[target])}/ns/pid"}
         except (KeyError, OSError):
             text = "failed to join the PID namespace: its first process has exited"

@@ -86,7 +86,9 @@ def write(
                 proot.adapt_root(root)
         else:
             spec = _create_root(folder, spec, record, image_volumes)
-            if placement.emulates_ids and "layers" in record:
+            # In a shared PID namespace, other containers can change the root through /proc.
+            has_private_root = placement.namespaces.get("pid") == ""
+            if placement.emulates_ids and "layers" in record and has_private_root:
                 path_cache.create_stamp(folder)
                 owner_marks.create_table(folder, record["layers"])
     except OSError as error:

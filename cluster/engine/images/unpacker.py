@@ -91,6 +91,7 @@ def _unpack(
 ) -> UnpackTotals:
     new = f"{tree}.new"
     shutil.rmtree(new, ignore_errors=True)  # A crash may have interrupted an earlier attempt.
+    owner_marks.forget_layer(tree)
     os.mkdir(new)
     try:
         blob: IO[bytes]

@@ -77,7 +77,9 @@ class OwnedCommand:
             transfers.preload(options["transfer"])
             # The emulation of owners would begin only at an exec.
             container = container._replace(record=container.record | {"emulates_ids": False})
-            if marks := OwnerMarks.load(container.folder):
+            # Other kinds follow links, which could lead to these descriptors through /proc.
+            creates_links = options["transfer"]["kind"] == "unpack"
+            if creates_links and (marks := OwnerMarks.load(container.folder)):
                 links = UntracedLinks(marks, PathCache(container.folder))
         elif "pid" in container.namespaces:
             self._status_pipe, status_writer = os.pipe()

@@ -11,6 +11,7 @@ the same file, so a mark that one of them adds is visible to all.
 
 from __future__ import annotations
 
+import contextlib
 import mmap
 import os
 import stat
@@ -22,7 +23,7 @@ from cluster.engine.system import file_owners
 
 SLOTS = 1 << 16
 _TABLE = "owner.marks"
-_OTHER_FILES = (b"", b".", b"..")
+_INDIRECT_NAMES = (b"", b".", b"..")
 """The last components that are not the name of the file to which the path leads."""
 
 
@@ -38,7 +39,13 @@ def index_layer(tree: str) -> None:
         slots = {slot_of(name) for name in _names_to_mark(os.fsencode(tree))}
     except OSError:  # A directory is too deep for a path, so any name may need a mark.
         slots = set(range(SLOTS))
-    state_files.write_disposable_json(f"{tree}.marks", sorted(slots))
+    with contextlib.suppress(OSError):  # Without the list, containers are only slower.
+        state_files.write_disposable_json(f"{tree}.marks", sorted(slots))
+
+
+def forget_layer(tree: str) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(f"{tree}.marks")
 
 
 def _read_layer(tree: str) -> list[int] | None:
@@ -56,15 +63,15 @@ def _names_to_mark(tree: bytes) -> Iterator[bytes]:
                 continue
             if entry.is_dir():
                 directories.append(entry.path)
-            record = file_owners.read(entry.path)
-            if record is not None and record != (0, 0, stat.S_IMODE(entry.stat().st_mode)):
+            mode = stat.S_IMODE(entry.stat().st_mode)  # Unlike `read`, this fails for a long path.
+            if file_owners.read(entry.path) not in (None, (0, 0, mode)):
                 yield entry.name
 
 
 def create_table(bundle_directory: str, layers: Sequence[str]) -> None:
     """Write a container's table. It gets none if the marks of a layer are unknown."""
     table = bytearray(SLOTS)
-    for name in _OTHER_FILES:
+    for name in _INDIRECT_NAMES:
         table[slot_of(name)] = 1
     for tree in layers:
         slots = _read_layer(tree)
@@ -72,8 +79,23 @@ def create_table(bundle_directory: str, layers: Sequence[str]) -> None:
             return
         for slot in slots:
             table[slot] = 1
-    with open(os.path.join(bundle_directory, _TABLE), "wb") as file:
-        file.write(table)
+    path = os.path.join(bundle_directory, _TABLE)
+    with open(path, "w+b", buffering=0) as file:
+        try:
+            file.write(table)
+            mmap.mmap(file.fileno(), SLOTS, access=mmap.ACCESS_READ).close()
+        except (OSError, ValueError):  # The disk is full, or its files cannot be mapped.
+            os.unlink(path)
+
+
+def give_up(bundle_directory: str) -> None:
+    """Mark all names of a container whose root another container may change. Raises OSError."""
+    if marks := OwnerMarks.load(bundle_directory):
+        try:
+            marks.mark_all()
+        finally:
+            marks.slots.close()
+            os.close(marks.descriptor)
 
 
 class OwnerMarks:

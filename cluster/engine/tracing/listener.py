@@ -29,7 +29,7 @@ from cluster.engine.tracing.workers import Workers, start_thread
 from cluster.translation import notifications, seccomp_filter, translator
 from cluster.translation.notifications import CONTINUE, NOTIFICATION_BYTES, RECEIVE, SEND
 
-_SERIES = 64
+_CALLS_PER_CPU_CHOICE = 64
 """The number of calls after which the listener checks whether several threads are calling."""
 _unpack = notifications.NOTIFICATION.unpack
 _pack_response = notifications.RESPONSE.pack
@@ -113,7 +113,7 @@ class _Server:
 
     def _serve_calls(self, workers: Workers | None) -> bool:
         """Serve a series of calls. Return False once no process is left."""
-        for number in range(_SERIES):
+        for number in range(_CALLS_PER_CPU_CHOICE):
             # Before `ioctl` accepts a read-only buffer, it raises and discards an exception.
             notification = bytearray(NOTIFICATION_BYTES)
             try:

@@ -10,7 +10,7 @@ from cluster.engine.tracing.call_table import AT_FDCWD, NUMBERS
 
 _RESOLVE_NO_XDEV, _RESOLVE_NO_SYMLINKS = 1, 4
 _HOW = struct.Struct("3Q")
-NO_MOUNTS = _HOW.pack(os.O_PATH, 0, _RESOLVE_NO_XDEV)
+NO_LINKS_OR_MOUNTS = _HOW.pack(os.O_PATH, 0, _RESOLVE_NO_SYMLINKS | _RESOLVE_NO_XDEV)
 NO_LINKS = _HOW.pack(os.O_PATH, 0, _RESOLVE_NO_SYMLINKS)
 NO_LINKS_BEFORE_LAST = _HOW.pack(os.O_PATH | os.O_NOFOLLOW, 0, _RESOLVE_NO_SYMLINKS)
 _HOW_BYTES = ctypes.c_size_t(_HOW.size)

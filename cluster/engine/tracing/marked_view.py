@@ -2,8 +2,8 @@
 
 Reading a file's record costs as much as intercepting the call. It is unnecessary if the path's last
 component has no mark (see `owner_marks`), and its directory is in the container's root file system,
-which only the container's own calls change. This view marks each name that such a call could give
-to a link, or to a file with another owner, before the kernel executes the call.
+which only the container's own calls change. This view marks the name of a link, or of a file with
+another owner, before the link or the owner can be seen under that name.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from cluster.engine.tracing import lookups
 from cluster.engine.tracing.call_table import AT_FDCWD, FILES, NEW_NAMES
 from cluster.engine.tracing.path_cache import PathCache
 from cluster.engine.tracing.threads import Call, Handler, Thread
-from cluster.engine.tracing.views import Target, View, descriptor_path, real_path
+from cluster.engine.tracing.views import DELETED, Target, View, descriptor_path, real_path
 
 _RENAME_EXCHANGE = 2
 _ELF_64_BITS = b"\x7fELF\x02"
@@ -42,7 +42,7 @@ class MarkedView(View):
         }
         return super().handlers() | own
 
-    def is_plain(self, thread: Thread, directory: int, path: bytes) -> bool:
+    def needs_no_correction(self, thread: Thread, directory: int, path: bytes) -> bool:
         parent, slash, name = path.rpartition(b"/")
         if self._slots[crc32(name) % SLOTS] or not self.is_uniform:
             return False
@@ -50,13 +50,14 @@ class MarkedView(View):
         if path[:1] != b"/":
             if directory != AT_FDCWD:  # Finding the directory would cost as much as the record.
                 return False
-            starts = known.working_directories  # A change replaces this dict too.
-            start = starts.get(thread)
-            if start is None:
-                start = starts[thread] = _working_directory(thread)
-            if not start:
+            # If a chdir replaces this dict during the lookup, the outdated result is discarded.
+            directories = known.working_directories
+            working_directory = directories.get(thread)
+            if working_directory is None:
+                working_directory = directories[thread] = _working_directory(thread)
+            if not working_directory:
                 return False
-            parent = start + slash + parent
+            parent = working_directory + slash + parent
         is_in_root = known.paths.get(parent)
         if is_in_root is None:
             is_in_root = known.paths[parent] = _is_in_root(parent)
@@ -82,17 +83,20 @@ class MarkedView(View):
         shapes = [NEW_NAMES.get(call.name) or FILES[call.name]]
         if call.name == "renameat2" and call.arguments[4] & _RENAME_EXCHANGE:
             shapes.append(FILES[call.name])
+            self.on_rearrange(call)  # Either file may be a link or a directory.
         for shape in shapes:
-            self._marks.mark(call.thread.read_string(call.arguments[shape.following - 1]))
+            assert shape.path is not None
+            self._marks.mark(call.thread.read_string(call.arguments[shape.path]))
 
     def on_rearrange(self, call: Call) -> None:
         self._cache.on_rearrange(call)
 
     def on_other_owner(self, target: Target, status: os.stat_result) -> None:
         path = real_path(target)
-        if (path + b"/").startswith(self._volumes):
+        if lookups.check(path, lookups.NO_LINKS_OR_MOUNTS) == errno.EXDEV:  # It is in a volume.
             return
-        has_other_names = stat.S_ISREG(status.st_mode) and status.st_nlink > 1
+        own_names = 0 if path.endswith(DELETED) else 1
+        has_other_names = stat.S_ISREG(status.st_mode) and status.st_nlink > own_names
         if has_other_names or not path:
             self._marks.mark_all()
         else:
@@ -125,13 +129,15 @@ def _working_directory(thread: Thread) -> bytes:
 
 
 def _is_in_root(directory: bytes) -> bool:
-    """Whether a directory's path crosses no mount, even after its missing parts are created."""
+    """Whether a directory's path crosses no mount until a link is added or a directory moved.
+
+    A path with a link or `..` could come to cross one after a removal or a mkdir, which are too
+    frequent to announce.
+    """
     path = directory + b"/"
-    failure = lookups.check(path, lookups.NO_MOUNTS)
-    if failure != errno.ENOENT:
-        return not failure
-    # Once the missing part exists, a `..` in the path or in a link could lead back to a mount.
-    return b"/../" not in path and lookups.check(path, lookups.NO_LINKS) == errno.ENOENT
+    if b"/../" in path:
+        return False
+    return lookups.check(path, lookups.NO_LINKS_OR_MOUNTS) in (0, errno.ENOENT)
 
 
 def _is_native(thread: Thread) -> bool:

@@ -10,8 +10,8 @@ from functools import partial
 from cluster.engine.tracing import loader
 from cluster.engine.tracing.call_table import AT_FDCWD, FILES, Last
 from cluster.engine.tracing.threads import Call, Handler, error
-from cluster.engine.tracing.translated_view import DELETED, TranslatedView
-from cluster.engine.tracing.views import Target, descriptor_path
+from cluster.engine.tracing.translated_view import TranslatedView
+from cluster.engine.tracing.views import DELETED, Target, descriptor_path
 
 _IN_DONT_FOLLOW = 0x2000000
 _CAPABILITY_VERSION_1 = 0x19980330

@@ -123,10 +123,11 @@ class StatCalls:
         view, thread, arguments = self._view, call.thread, call.arguments
         descriptor_at, path_at, last, flags_at = FILE_TUPLES[call.name]
         directory = AT_FDCWD if descriptor_at is None else call.integer(descriptor_at)
-        path = thread.read_string(arguments[path_at or 0])
+        assert path_at is not None
+        path = thread.read_string(arguments[path_at])
         user = thread.credentials
         is_root = not (user.uids.effective or user.gids.effective)
-        if not path or (is_root and view.is_plain(thread, directory, path)):
+        if not path or (is_root and view.needs_no_correction(thread, directory, path)):
             return None
         if flags_at is not None and arguments[flags_at] & AT_SYMLINK_NOFOLLOW:
             last = _KEEP

@@ -15,6 +15,7 @@ from cluster.engine.tracing.path_cache import KnownPaths, PathCache
 from cluster.engine.tracing.shared_files import SharedFiles
 from cluster.engine.tracing.threads import PATH_BYTES_MAX, Call, Thread, error
 from cluster.engine.tracing.views import (
+    DELETED,
     LINKS_MAX,
     Target,
     View,
@@ -23,7 +24,6 @@ from cluster.engine.tracing.views import (
     real_path,
 )
 
-DELETED = b" (deleted)"
 _IRREGULAR = re.compile(rb"/(?:/|\.\.?(?:/|\Z)|\Z|(?<=\A/)proc/)")
 """Finds a component that is empty, `.` or `..`, or a path in /proc."""
 _PROCESS_LINK = re.compile(rb"/proc/(\d+)(?:/task/\d+)?/(exe|cwd|root|(?:fd|ns|map_files)/[^/]+)")
@@ -243,9 +243,9 @@ class TranslatedView(View):
                 os.stat(self.mounts.to_host(current) + b"/.")
                 if current != thread.process.root:
                     current = current.rpartition(b"/")[0]
-            elif name == b".":
+            elif name in (b".", b""):
                 if links:  # The kernel does not get a link's text, so it cannot check this.
-                    os.stat(self.mounts.to_host(current) + b"/.")
+                    os.stat(self.mounts.to_host(current) + b"/" + name)
             else:
                 if (current, name, waiting[-1:]) == (b"/proc", b"1", [b"fd"]):
                     name = b"%d" % self._init_pid  # Containers log to /proc/1/fd/1.
@@ -259,7 +259,9 @@ class TranslatedView(View):
                     raise error(errno.ELOOP)
                 else:
                     current, text = link
-                    waiting += components(text + b"." if text.endswith(b"/") else text)
+                    if text.endswith(b"/"):
+                        waiting.append(b"")
+                    waiting += components(text)
         return current
 
     def _link_at(self, thread: Thread, parent: bytes, on_host: bytes) -> tuple[bytes, bytes] | None:

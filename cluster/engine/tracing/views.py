@@ -21,6 +21,7 @@ from cluster.engine.tracing.call_table import (
 from cluster.engine.tracing.threads import Call, Handler, Thread, error
 
 LINKS_MAX = 40
+DELETED = b" (deleted)"
 EXCLUSIVE = os.O_CREAT | os.O_EXCL
 _NULL_IS_DESCRIPTOR = ("utimensat", "futimesat")
 _CHANGING_VIEWS = ("chroot", "pivot_root", "setns", "mount", "move_mount", "umount2")
@@ -181,7 +182,7 @@ class View:
         """Whether a file may be a hard link to an image's layer."""
         return False
 
-    def is_plain(self, thread: Thread, directory: int, path: bytes) -> bool:
+    def needs_no_correction(self, thread: Thread, directory: int, path: bytes) -> bool:
         """Whether the kernel is known to report the right status of a file to root."""
         return False
 
@@ -195,7 +196,10 @@ class View:
         """Observe that later paths may be relative to a directory."""
 
     def on_rearrange(self, call: Call) -> None:
-        """Observe that a call may add a link or a pipe, or move or remove one or a directory."""
+        """Observe that a call may add a link or a pipe, or move one or a directory.
+
+        A view that translates paths also observes their removal.
+        """
 
     def on_open_for_reading(self, call: Call, target: Target) -> None:
         """Observe that later calls may name a file by a descriptor."""

@@ -380,6 +380,53 @@ assert os.wait()[1] == 0 and owner("/bin/moved") == "0:0:4755"
 """
 
 
+RARE_CHANGES = {
+    "an exchange with a link": """
+import ctypes
+write("/tmp/file"); os.mkdir("/tmp/directory"); os.symlink("/v", "/tmp/link")
+assert fails(os.stat, "/tmp/directory/sub") == "ENOENT"
+for old, new in ((b"/tmp/file", b"/tmp/directory"), (b"/tmp/directory", b"/tmp/link")):
+    assert ctypes.CDLL(None).renameat2(-100, old, -100, new, 2) == 0
+assert owner("/tmp/directory/sub") == "7:8:750"
+""",
+    "a link that becomes a directory": """
+os.symlink("/tmp/a/b", "/l"); os.makedirs("/tmp/a/b"); os.symlink("/l/../v", "/k")
+assert fails(os.stat, "/l/../v/sub") == fails(os.stat, "/k/sub") == "ENOENT"
+os.unlink("/l"); os.mkdir("/l")
+assert owner("/l/../v/sub") == owner("/k/sub") == "7:8:750"
+""",
+    "a name that was removed": """
+write("/tmp/first"); os.link("/tmp/first", "/tmp/second"); file = os.open("/tmp/second", 0)
+os.unlink("/tmp/second"); os.fchown(file, 5, 6)
+assert owner("/tmp/first") == "5:6:644"
+""",
+}
+
+
+async def change_files_from_another_container(node: Node) -> None:
+    sandbox = PodSandbox(str(uuid.uuid4()), share_processes=True)
+    await node.runtime.run_pod(sandbox)
+    for pod in ({"pod_uid": str(uuid.uuid4())}, {"pod_uid": sandbox.uid, "sandbox": sandbox}):
+        command = PYTHON, "-Sc", PRELUDE + REPORTER
+        reporter = await node.start(IMAGE, *command, mounts=SYSTEM, **pod)
+        await node.logged(reporter, "ready")
+        target = {} if "sandbox" in pod else {"target_id": reporter.container_id}
+        script = """
+        for root in /proc/[0-9]*/root; do [ ! -p $root/tmp/requests ] || cd $root; done
+        mkdir -m 750 tmp/given; chown 5:6 tmp/given; echo changed; sleep 1000
+        """
+        other = await node.start(
+            IMAGE, "sh", "-ec", script, mounts=SYSTEM, name="b", **pod | target
+        )
+        await node.logged(other, "changed")
+        await report(node, reporter, "true", "/tmp/given", "5:6:750")
+
+
+@pytest.mark.parametrize("host", ["privileged", "single"])
+def test_owners_show_that_another_container_of_the_pod_has_set(home: Path, host: str) -> None:
+    run(host, change_files_from_another_container, home)
+
+
 def renaming_program(old: bytes, new: bytes) -> bytes:
     """Assemble a 32-bit program that renames a file, and exits with the call's result."""
     base, code_at, paths_at = 0x8048000, 84, 110
@@ -423,7 +470,6 @@ async def change_files_in_other_ways(node: Node) -> None:
     await report(node, reporter, "mv /tmp/d /tmp/e", "/tmp/e/link/sub", "7:8:750")
     await report(node, reporter, "true", "/tmp/later/sub", "ENOENT")
     await report(node, reporter, "ln -s /v /tmp/later", "/tmp/later/sub", "7:8:750")
-    await run_python(node, WORKING_DIRECTORIES, mounts=[*SYSTEM, Mount(str(volume), "/v")])
     await copy_links_in(node, reporter, {"copied": "/v", "other": "/home"})
     await report(node, reporter, "true", "/tmp/copied/sub", "7:8:750")
     await report(node, reporter, "true", "/tmp/other", "999:998:755")
@@ -434,6 +480,8 @@ async def change_files_in_other_ways(node: Node) -> None:
         assert 0 < max(table.read_bytes().count(1) for table in tables) < 100
     await report(node, reporter, script, "/tmp/one", "3:0:644")
     await node.runtime.remove_pod(reporter.pod_uid)
+    for code in (WORKING_DIRECTORIES, *RARE_CHANGES.values()):
+        await run_python(node, code, mounts=[*SYSTEM, Mount(str(volume), "/v")])
     if node.host != "restricted":  # Without namespaces, 32-bit programs are killed.
         await run_python(node, RENAME_WITH_32_BITS, mounts=mounts)
 
