@@ -21,8 +21,8 @@ from cluster.engine.system import linux
 from cluster.engine.tracing import elf, handover, ptrace
 from cluster.engine.tracing.call_table import AT_FDCWD, FILES, NUMBERS, Last
 from cluster.engine.tracing.threads import SCRATCH_BYTES, Call, Thread, error
-from cluster.engine.tracing.translated_view import DELETED, TranslatedView
-from cluster.engine.tracing.views import Target, real_path
+from cluster.engine.tracing.translated_view import TranslatedView
+from cluster.engine.tracing.views import DELETED, Target, real_path
 
 _SCRIPT = re.compile(rb"#![ \t]*([^ \t\n\0]+)([^\n\0]*)")
 _SCRIPT_LINE_BYTES, _SCRIPTS_MAX = 255, 5
