@@ -317,6 +317,7 @@ class AsyncCluster:
         shm_size: int | str | None = None,
         namespace: str = "",
         labels: Mapping[str, str] | None = None,
+        annotations: Mapping[str, str] | None = None,
         container: Mapping[str, Any] | None = None,
         spec: Mapping[str, Any] | None = None,
         owner: owners.Owner | None = "auto",
@@ -334,10 +335,11 @@ class AsyncCluster:
         With `borrow`, the pod uses the resources of the calling Ray task or actor.
         """
         pod = self.pod(f"run-{secrets.token_hex(6)}", namespace, container=pod_specs.CONTAINER)
-        annotations, caller = await self._ask_ray(
+        of_owner, caller = await self._ask_ray(
             partial(owners.annotate_pod, self._commands, owner, lifetime_s)
         )
         labels = {**(labels or {}), **self._tracker.labels}
+        annotations = {**(annotations or {}), **of_owner}
         metadata = {"name": pod.name, "labels": labels, "annotations": annotations}
         main = pod_specs.container(image, command, env or {}, cpu=cpu, memory=memory, gpus=gpus)
         manifest = pod_specs.pod(metadata, pod_specs.override(main, container or {}), spec or {})

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from actors.hosts.child import python_command
 from cluster.engine.system import id_maps
 from cluster.kubelet.network import availability
+from cluster.machinery import user_emulation
 from cluster.netfilter import command
 from cluster.proxy import modes
 from cluster.rootless import apparmor, logout, namespaces, outbound
@@ -30,12 +31,13 @@ OWN, TRANSLATED, HOST = "own", "translated", "host"
 _HELPERS = "run `raykube install-helpers`, or install"
 _OPEN_PORTS = "; other users of the host can connect to all ports of pods, even on 127.0.0.1"
 _TRACING_COST = (
-    "Programs are traced, so file operations, new processes and new connections take several times "
-    "as long as with user namespaces"
+    "Programs are traced, so work on many small files, processes or connections can take ten times "
+    "as long as with user namespaces and subordinate IDs"
 )
 _EMULATION_COST = (
-    "In containers that start as root or have sudo, looking up and creating files takes several "
-    'times as long, unless their pod has the annotation raykube.dev/emulate-users: "false"'
+    "In containers that start as root or have sudo, work on many small files can take ten times as "
+    "long, and tools such as `tar` and `sed -i` lose the owners of files. The pod annotation "
+    f'{user_emulation.ANNOTATION}: "full" keeps owners, and "false" is fast but has only one user'
 )
 _TIMEOUT_S = 50.0
 
@@ -188,8 +190,8 @@ def _container_limitations(host: Capabilities) -> Iterator[Limitation]:
     if host.subordinate_ids:
         text = "the users of a container are emulated, and are not protected from each other"
         remedy = (
-            "install uidmap, add ranges to /etc/subuid and /etc/subgid, and keep RAYKUBE_HOME on a "
-            "local file system"
+            "ask an administrator to install uidmap and add ranges to /etc/subuid and /etc/subgid, "
+            "and keep RAYKUBE_HOME on a local file system"
         )
         message = f"{text} ({host.subordinate_ids}). {_EMULATION_COST}"
         yield Limitation("SingleUserID", message, remedy)

@@ -33,8 +33,9 @@ from cluster.engine.interface.containers import ContainerSpec, Mount, RuntimeFai
 from cluster.engine.system import capabilities, devices, directories, id_maps, owner_marks
 from cluster.engine.system.host import kernel_version
 from cluster.engine.tracing import availability, path_cache
+from cluster.machinery import user_emulation
+from cluster.machinery.user_emulation import UserEmulation
 
-_EMULATE_USERS = "raykube.dev/emulate-users"
 _OPEN_FILES = 1 << 20
 """The highest soft limit. Some programs allocate memory for every possible descriptor."""
 _SUDO = ("/usr/bin/sudo", "/usr/bin/doas", "/bin/sudo")
@@ -60,8 +61,9 @@ def write(
     kept = ("layers", "image_lock", "image_id", "stop_signal")
     record = record | {key: from_image[key] for key in kept if key in from_image}
     program = _program(spec, from_image)
-    may_emulate = _allows_emulation(spec) and placement.has_single_id
-    if may_emulate and image is not None and _may_change_ids(spec, program, image):
+    emulation = _emulation_of(spec)
+    may_emulate = emulation is not UserEmulation.OFF and placement.has_single_id
+    if may_emulate and image is not None and _needs_tracer(spec, program, image, emulation):
         placement = replace(placement, emulates_ids=not record["executor"])
     program = _adapt(program, placement, folder)
     if placement.isolation == "root" and not placement.has_single_id:
@@ -113,6 +115,7 @@ def write(
         "first_user": placement.first_user,
         "has_default_seccomp": spec.seccomp.kind == "RuntimeDefault",
         "emulates_ids": placement.emulates_ids,
+        "traces_fstat": emulation is UserEmulation.FULL,
         "root_has_devices": not oci_config.needs_nodev(spec, placement),
         "rejects_chown": placement.has_single_id and not placement.emulates_ids,
         "staged": [each.__dict__ | {"at": f"staged/{at}"} for at, each in staged.items()],
@@ -187,18 +190,19 @@ def _adapt(program: Program, placement: Placement, folder: str) -> Program:
     return replace(program, cwd=cwd, env=env)
 
 
-def _allows_emulation(spec: ContainerSpec) -> bool:
+def _emulation_of(spec: ContainerSpec) -> UserEmulation:
     """Read the pod's annotation. All nodes check it, so that a typo shows on any host."""
-    value = spec.sandbox.annotations.get(_EMULATE_USERS, "true") if spec.sandbox else "true"
-    if value not in ("true", "false"):
-        raise RuntimeFailure(
-            "CreateContainerConfigError",
-            f'the annotation {_EMULATE_USERS} is {value[:50]!r}: use "true" or "false"',
-        )
-    return value == "true"
+    try:
+        return user_emulation.of(spec.sandbox.annotations if spec.sandbox else {})
+    except ValueError as error:
+        raise RuntimeFailure("CreateContainerConfigError", str(error)) from None
 
 
-def _may_change_ids(spec: ContainerSpec, program: Program, image: UnpackedImage) -> bool:
+def _needs_tracer(
+    spec: ContainerSpec, program: Program, image: UnpackedImage, emulation: UserEmulation
+) -> bool:
+    if emulation is UserEmulation.FULL and _can_trace():
+        return True
     if not isolation.capabilities_of(spec) & {"CHOWN", "SETGID", "SETUID"}:
         return False
     if program.uid == 0:

@@ -74,12 +74,16 @@ def emulate_ids(bundle: Bundle, process: Json, host: HostHandles) -> HostHandles
     else:
         view = View(mount_points)
     handlers = id_calls.HANDLERS | view.handlers() | FileCalls(view).handlers()
-    notified = listener.Listener(translates=False) if listener.is_supported() else None
+    traces_fstat = bool(bundle.record.get("traces_fstat"))
+    notified = None
+    if listener.is_supported():
+        notified = listener.Listener(translates=False, traces_fstat=traces_fstat)
     sources = [mount["source"] for mount in bundle.config["mounts"]]
     can_block = workers.can_block(filter(os.path.isabs, sources), bundle.folder)
     if not tracer.trace_next_child(process, view, handlers, listener=notified, can_block=can_block):
         return host
-    return host._replace(tracer_filter=filters.for_users(handlers), tracer_listener=notified)
+    code = filters.for_users(handlers, traces_fstat=traces_fstat)
+    return host._replace(tracer_filter=code, tracer_listener=notified)
 
 
 def _may_set_groups() -> bool:

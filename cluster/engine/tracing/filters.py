@@ -42,11 +42,10 @@ _NOTIFY = 0x7FC00000
 ALLOW_ALL = seccomp.packed([(RETURN, 0, 0, ALLOW)])
 
 
-def for_users(handled: Iterable[str]) -> bytes:
+def for_users(handled: Iterable[str], *, traces_fstat: bool) -> bytes:
     """Return the filter of a container that has real mounts."""
-    # Servers open and fstat every file that they send, so these calls run at full speed.
     rules = _traced(handled) | {
-        **_stat_of_paths(TRACE),
+        **_stat_calls(TRACE, traces_fstat=traces_fstat),
         "open": _test(1, JUMP_SET, _CHANGING, _return(TRACE)),
         "openat": _test(2, JUMP_SET, _CHANGING, _return(TRACE)),
         "access": _test(1, JUMP_SET, os.W_OK, _return(TRACE)),
@@ -79,16 +78,14 @@ def for_users_and_paths(handled: Iterable[str], *, has_translator: bool) -> byte
     return _assemble(rules, seccomp.KILL, ENOSYS)
 
 
-def for_notifications(*, translates: bool) -> bytes:
+def for_notifications(*, translates: bool, traces_fstat: bool) -> bytes:
     """Return the beginning of the listener's filter. Other calls continue after its last step.
 
     A notification takes precedence over the stop that another filter requests for the same call.
     """
+    rules = _stat_calls(_NOTIFY, traces_fstat=traces_fstat)
     if translates:
-        rules = dict.fromkeys(STAT_CALLS, _return(_NOTIFY))
         rules |= {name: _open_for_reading(FILES[name].following) for name in OPEN_CALLS}
-    else:
-        rules = _stat_of_paths(_NOTIFY)
     native = [(LOAD, 0, 0, seccomp.NUMBER_AT), *_dispatch(rules)]
     is_native = JUMP_EQUAL, 0, len(native), seccomp.native_architecture()[0]
     return seccomp.packed([(LOAD, 0, 0, seccomp.ARCHITECTURE_AT), is_native, *native])
@@ -100,8 +97,12 @@ def _open_for_reading(flags_at: int) -> _Steps:
     return [*unless_marked, *_test(flags_at, JUMP_SET, NOT_NOTIFIED, _return(ALLOW), _NOTIFY)]
 
 
-def _stat_of_paths(action: int) -> dict[str, _Steps]:
-    return dict.fromkeys(STAT_CALLS, _return(action)) | {
+def _stat_calls(action: int, *, traces_fstat: bool) -> dict[str, _Steps]:
+    rules = dict.fromkeys(STAT_CALLS, _return(action))
+    if traces_fstat:
+        return rules
+    # Programs fstat nearly every file that they read, which would take twice as long.
+    return rules | {
         "fstat": _return(ALLOW),
         "newfstatat": _test(3, JUMP_SET, AT_EMPTY_PATH, _return(ALLOW), action),
         "statx": _test(2, JUMP_SET, AT_EMPTY_PATH, _return(ALLOW), action),

@@ -42,9 +42,16 @@ def is_supported() -> bool:
 
 
 class Listener:
-    def __init__(self, *, translates: bool, translator_link: socket.socket | None = None) -> None:
+    def __init__(
+        self,
+        *,
+        translates: bool,
+        traces_fstat: bool = True,
+        translator_link: socket.socket | None = None,
+    ) -> None:
         """Create the listener before the tracer and the container's process are forked."""
         self._translates, self._translator = translates, translator_link
+        self._traces_fstat = traces_fstat
         self._tracer_end, self._container_end = socket.socketpair()
         self.serves_opens = False
 
@@ -55,7 +62,9 @@ class Listener:
 
     def install(self) -> None:
         """Send the calls of this process and its descendants to the listener. Raises OSError."""
-        code = filters.for_notifications(translates=self._translates)
+        code = filters.for_notifications(
+            translates=self._translates, traces_fstat=self._traces_fstat
+        )
         if self._translator is None:
             code += filters.ALLOW_ALL
         else:

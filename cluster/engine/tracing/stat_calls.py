@@ -15,7 +15,6 @@ from cluster.engine.system.file_owners import Ownership
 from cluster.engine.tracing.call_table import (
     AT_FDCWD,
     AT_SYMLINK_NOFOLLOW,
-    FILE_TUPLES,
     FILES,
     NUMBERS,
     Last,
@@ -52,7 +51,11 @@ _RESULTS = {
     **{name: (_STAT, FILES[name].following) for name in ("stat", "lstat", "fstat", "newfstatat")},
     "statx": (_STATX, 4),
 }
-_KEEP = Last.KEEP
+_INDEXES = {
+    name: (FILES[name].descriptor, FILES[name].path, FILES[name].flags) for name in _RESULTS
+}
+_THROUGH_PROC = (b"/dev/fd/", b"/dev/std", b"/proc/self/", b"/proc/thread-self/")
+_FOLLOW, _KEEP = Last.FOLLOW, Last.KEEP
 _NEWFSTATAT, _STATX_NUMBER = NUMBERS["newfstatat"], NUMBERS["statx"]
 _syscall = ctypes.CDLL(None, use_errno=True).syscall
 
@@ -119,31 +122,36 @@ class StatCalls:
         return None if target.inside is None and not call.replaced else -ctypes.get_errno()
 
     def _correct_if_necessary(self, call: Call) -> int | None:
-        """Handle a call that names its file by a path. The filter lets the other calls pass."""
         view, thread, arguments = self._view, call.thread, call.arguments
-        descriptor_at, path_at, last, flags_at = FILE_TUPLES[call.name]
-        directory = AT_FDCWD if descriptor_at is None else call.integer(descriptor_at)
-        assert path_at is not None
-        path = thread.read_string(arguments[path_at])
+        descriptor_at, path_at, flags_at = _INDEXES[call.name]
+        descriptor = AT_FDCWD if descriptor_at is None else call.integer(descriptor_at)
+        pointer = 0 if path_at is None else arguments[path_at]
+        path = thread.read_string(pointer) if pointer else b""
         user = thread.credentials
         is_root = not (user.uids.effective or user.gids.effective)
-        if not path or (is_root and view.needs_no_correction(thread, directory, path)):
+        if not path:
+            return self._correct_open_file(call, is_root=is_root)
+        if is_root and view.needs_no_correction(thread, descriptor, path):
             return None
-        if flags_at is not None and arguments[flags_at] & AT_SYMLINK_NOFOLLOW:
-            last = _KEEP
-        target = view.resolve(thread, directory, path, last)
-        if view.is_uniform or view.has_usual_root(thread):
-            record = target.record()
-            if record is None:
-                if is_root:
-                    return None
-            elif _is_as_on_disk(record):
-                return None
+        flags = 0 if flags_at is None else arguments[flags_at]
+        keeps_link = call.name == "lstat" or flags & AT_SYMLINK_NOFOLLOW
+        target = view.resolve(thread, descriptor, path, _KEEP if keeps_link else _FOLLOW)
+        # A path such as /dev/stdin leads through /proc/self, which the tracer cannot follow.
+        is_direct = not path.startswith(_THROUGH_PROC)
+        has_same_root = view.is_uniform or view.has_usual_root(thread)
+        if is_direct and has_same_root and _is_shown_correctly(target, is_root=is_root):
+            return None
         if view.is_uniform and self._execute(call, target):
             return 0
         try:
             target = view.resolve_links(thread, target)
         except OSError:  # The kernel reports the error.
+            return None
+        return 0 if self._execute(call, target) else None
+
+    def _correct_open_file(self, call: Call, *, is_root: bool) -> int | None:
+        target = self._view.locate(call)
+        if _is_shown_correctly(target, is_root=is_root):
             return None
         return 0 if self._execute(call, target) else None
 
@@ -185,6 +193,11 @@ class StatCalls:
                 self._corrected.clear()
             self._corrected[original] = result
         return result
+
+
+def _is_shown_correctly(target: Target, *, is_root: bool) -> bool:
+    record = target.record()
+    return is_root if record is None else _is_as_on_disk(record)
 
 
 @lru_cache(maxsize=256)

@@ -26,7 +26,7 @@ from cluster.handle.node_images import NodeImages, Progress
 from cluster.handle.pod import AsyncPod
 from cluster.handle.session import Session
 from cluster.machinery import image_requests as requests
-from cluster.machinery import meta
+from cluster.machinery import meta, user_emulation
 from cluster.machinery.image_requests import Copy, Derive, ImageInfo
 from cluster.machinery.meta import Object
 from cluster.machinery.path_patterns import IgnoreRules
@@ -321,6 +321,8 @@ class _Build:
             mounts={path: Mount.scratch() for path in mounts},
             namespace=self._options.namespace,
             labels={_STEP_LABEL: str(instruction.line)},
+            # An owner that `sed -i` or `useradd` gets wrong would stay in the image.
+            annotations={user_emulation.ANNOTATION: user_emulation.UserEmulation.FULL.value},
             container={"imagePullPolicy": "Never", "workingDir": cwd},
             spec={"nodeName": self._node.node, "securityContext": await self._security(image)},
             lifetime_s=_STEP_S,

@@ -732,6 +732,34 @@ async def annotate_pods(node: Node) -> None:
         await node.start(IMAGE, "true", **changes("off"))
 
 
+OPEN_FILES = """
+def of_open_file(path):
+    status = os.fstat(os.open(path, os.O_RDONLY))
+    return f"{status.st_uid}:{status.st_gid}:{status.st_mode & 0o7777:o}"
+assert (of_open_file("/home"), of_open_file("/bin/sudo")) == ("999:998:755", "0:0:4755")
+assert fails(os.fstat, 999) == "EBADF" and fails(os.stat, "") == "ENOENT"
+write("/home/file", "x"); os.chown("/home/file", 999, 5)
+assert os.system("/usr/bin/sed -i s/x/y/ /home/file") == 0 and owner("/home/file") == "999:5:644"
+os.dup2(os.open("/home/file", os.O_RDONLY), 0); os.chdir("/home"); os.mkdir("sub"); os.chdir("sub")
+assert owner("/dev/stdin") == owner("/dev/fd/0") == "999:5:644"
+assert owner("/proc/self/cwd/..") == "999:998:755"
+os.setgid(998); os.setuid(999); write("/home/mine")
+assert of_open_file("/home/mine") == "999:998:644" and os.fstat(os.pipe()[0]).st_uid == 999
+"""
+
+
+async def examine_open_files(node: Node) -> None:
+    sandbox = PodSandbox(str(uuid.uuid4()), annotations={"raykube.dev/emulate-users": "full"})
+    await run_python(node, OPEN_FILES, sandbox=sandbox)
+    script = "/usr/bin/stat -c %u - </etc/passwd"
+    equal(await node.output(IMAGE, script, mounts=SYSTEM, sandbox=sandbox, uid=5), ["0"])
+
+
+@pytest.mark.parametrize("host", ["privileged", "single", "restricted"])
+def test_with_full_emulation_open_files_have_their_owners(home: Path, host: str) -> None:
+    run(host, examine_open_files, home)
+
+
 def test_a_pod_can_turn_the_emulation_off(home: Path) -> None:
     run("single", annotate_pods, home)
 

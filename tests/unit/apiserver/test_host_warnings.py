@@ -288,3 +288,31 @@ def test_a_request_for_forbidden_host_files_gets_a_warning(api: Any, is_allowed:
     set_nodes(api, HostFeatures(allows_host_files=is_allowed))
     warning = dry_run(api, f"{CORE}/pods", pod({"image": "raykube.dev/host-files"}))
     assert ("forbids" in warning) != is_allowed
+
+
+@pytest.mark.parametrize(
+    ("annotations", "expected"),
+    [
+        ({"raykube.dev/emulate-user": "false"}, "use raykube.dev/emulate-users"),
+        ({"raykube.io/emulate-users": "false"}, "use raykube.dev/emulate-users"),
+        ({"raykube.dev/emulate-users": "False"}, "containers cannot start with this value"),
+        ({"raykube.dev/emulate-users": "full", "example.org/emulator": "x"}, ""),
+    ],
+)
+def test_a_mistake_in_the_annotation_for_emulated_users_gets_a_warning(
+    api: Any, annotations: Object, expected: str
+) -> None:
+    set_nodes(api, USER)
+    spec = workload(pod())
+    spec["template"]["metadata"] = {"labels": LABELS, "annotations": annotations}
+    warning = dry_run(api, f"{APPS}/deployments", spec)
+    assert expected in warning
+    assert ("spec.template.metadata.annotations[raykube." in warning) == bool(expected)
+
+
+def test_annotating_an_existing_pod_warns_that_its_emulation_stays(api: Any) -> None:
+    create(api, f"{CORE}/pods", {"metadata": {"name": "a"}, "spec": pod()})
+    for key, warns in (("note", False), ("raykube.dev/emulate-users", True)):
+        existing = api.json("GET", f"{CORE}/pods/a")[1]
+        existing["metadata"].setdefault("annotations", {})[key] = "false"
+        assert ("recreate the pod" in write(api, "PUT", f"{CORE}/pods/a", existing)) == warns

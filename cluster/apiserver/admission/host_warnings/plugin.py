@@ -8,7 +8,13 @@ from functools import partial
 from itertools import islice
 
 from cluster.apiserver.admission.chain import Review
-from cluster.apiserver.admission.host_warnings import gaps, networking, pods, storage
+from cluster.apiserver.admission.host_warnings import (
+    gaps,
+    networking,
+    pod_annotations,
+    pods,
+    storage,
+)
 from cluster.apiserver.admission.host_warnings.gaps import Gap
 from cluster.apiserver.admission.host_warnings.nodes import NodeGroups, NodeIndex
 from cluster.apiserver.admission.pod_security import WORKLOADS
@@ -40,9 +46,15 @@ class HostWarnings:
         self._list_classes = list_classes
 
     async def __call__(self, review: Review) -> None:
-        if review.new is None or review.subresource or not _is_relevant(review, review.new):
+        if review.new is None or review.subresource:
             return
         resource = review.resource.group_resource
+        if resource == "pods" and review.old is not None:
+            old, new = meta.annotations(review.old), meta.annotations(review.new)
+            for gap in pod_annotations.check_change(old, new):
+                review.warn(str(gap.below("metadata")))
+        if not _is_relevant(review, review.new):
+            return
         try:
             if groups := self._nodes.groups():
                 for gap in islice(self._check(resource, review.new, groups), _WARNINGS_MAX):
@@ -66,9 +78,12 @@ class HostWarnings:
 
     def _check_workload(self, resource: str, obj: Object, groups: NodeGroups) -> Iterator[Gap]:
         steps = (*_TEMPLATES[resource], "spec")
-        pod_spec = obj
-        for step in steps:
-            pod_spec = pod_spec.get(step) or {}
+        template = obj
+        for step in _TEMPLATES[resource]:
+            template = template.get(step) or {}
+        for gap in pod_annotations.check((template.get("metadata") or {}).get("annotations") or {}):
+            yield gap.below(".".join([*_TEMPLATES[resource], "metadata"]))
+        pod_spec = template.get("spec") or {}
         is_daemon = resource == "daemonsets.apps"
         missing = gaps.find(
             partial(pods.check, pod_spec),
