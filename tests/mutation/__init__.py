@@ -1,0 +1,1 @@
+"""Mutation testing of the code that can lose data or give a verdict: see `scripts/mutate`."""
