@@ -47,20 +47,27 @@ def encryption_keys(file: str) -> bytes:
     return path.read_bytes() if path.exists() else b""
 
 
+async def _parse_keys(keys: bytes, path: str) -> config.Rules:
+    """Parse an EncryptionConfiguration. The client of a KMS plugin needs a running event loop."""
+    rules = config.parse(keys, path, system_seams())
+    await rules.stop()
+    return rules
+
+
 def check_decryptable(file: str, progress: Progress) -> None:
     """Raise UnusableBackup unless the keys next to a backup decrypt all its current objects."""
-    path, seams = file + backups.KEYS, system_seams()
+    path = file + backups.KEYS
     hint = f"put the EncryptionConfiguration that was saved with the backup at {path}"
     try:
         keys = encryption_keys(file)
-        rules = config.parse(keys, path, seams) if keys else config.Rules([])
+        rules = asyncio.run(_parse_keys(keys, path)) if keys else config.Rules([])
     except (ValueError, LookupError) as error:
         raise UnusableBackup(f"failed to read the backup's keys: {error}", hint=hint) from None
     remote = tuple(provider.prefix for provider in rules.remote)
     if remote:
         progress.warn("the backup's objects that a KMS plugin encrypts were not checked")
     unreadable: set[bytes] = set()
-    with _reported(file), closing(seams.disk.open(file)) as opened:
+    with _reported(file), closing(system_seams().disk.open(file)) as opened:
         backup = Backup(opened, checked=True)
         if backup.origin is not None and not backup.origin.has_quorum:
             progress.warn(f"{file} was saved without a quorum, and may lack the last writes")
