@@ -59,6 +59,7 @@ TESTS = (
     "tests/unit/kubelet/test_shared_directory.py",
     "tests/unit/kubelet/test_volume_archives.py",
     "tests/unit/kubelet/test_volume_copies.py",
+    "tests/unit/kubelet/test_volume_restoration.py",
     "tests/unit/kubelet/test_volumes.py",
     "tests/unit/lab/chaos",
     "tests/unit/lab/results",

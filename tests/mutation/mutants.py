@@ -99,12 +99,23 @@ def generate(entry: str) -> Iterator[Mutant]:
             line = function.lineno + offset
             if line < function.body[0].lineno:  # Defaults and annotations are not in the code.
                 continue
+            if not _is_valid(text):
+                continue
             change = changed.strip()
             key = f"{path} {function.name} {original[offset].strip()} {change}"
             seen[key] += 1
             identifier = hashlib.sha256(f"{key} {seen[key]}".encode()).hexdigest()[:8]
             statement = _statement_lines(function, line)
             yield Mutant(identifier, path, function, line, statement, text, change)
+
+
+def _is_valid(text: str) -> bool:
+    """Return whether a function still parses. `not` cannot precede an assignment expression."""
+    try:
+        ast.parse(f"if True:\n{text}" if text[0].isspace() else text)
+    except SyntaxError:
+        return False
+    return True
 
 
 def _functions(scope: ast.Module | ast.ClassDef) -> Iterator[Function]:

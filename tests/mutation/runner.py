@@ -81,7 +81,7 @@ def _forked(work: Callable[[], Iterator[Any]]) -> Iterator[Callable[[float], Any
 
     def receive(timeout_s: float) -> Any:
         deadline_s = _unstarved_time(pid) + timeout_s
-        # The kernel adds a wait to the statistics only after the wait, so one reading is not enough.
+        # The kernel counts a wait only when it is over, so one reading is not enough.
         overdue = 0
         while not reader.poll(0.5):
             overdue = overdue + 1 if _unstarved_time(pid) > deadline_s else 0
