@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import pathlib
+import random
 from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
 from actors.seams.disk import File, SystemDisk
-from raftstore import passwords, wire
+from actors.simulation.disk import MemoryDisk
+from raftstore import passwords, survivors, wire
 from raftstore.backup import records
 from raftstore.backup.file import Backup
 from raftstore.backup.records import InvalidBackup
@@ -283,3 +285,18 @@ def test_an_edit_is_one_more_revision(tmp_path: pathlib.Path, bump: int) -> None
     first = old.pop(b"k0")
     assert new.pop(b"k0")[1:5] == (b"v49!", first.create_revision, revision, first.version + 1)
     assert new == old
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_saved_backup_and_its_restored_directory_survive_a_power_cut(seed: int) -> None:
+    disk, state = MemoryDisk(random.Random(seed)), filled()
+    disk.make_folder("/backups")
+    # An interrupted save has left a longer file.
+    disk.open("/backups/one.db.part", create=True).write_at(0, b"x" * (1 << 20))
+    asyncio.run(save(disk, "/backups/one.db", pieces(state)))
+    disk.crash()
+    restore(disk, "/backups/one.db", {"a": "/store/a"}, PEERS)
+    disk.crash()
+    assert survivors.inspect_directory(disk, "/store/a").damage == ""
+    head, *_ = survivors.export_directory(disk, "/store/a")
+    assert head[0] == state.machine.store.revision
