@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from patience import seconds
 
 from actors import state_files
 from cluster.lifecycle import child, create, intents, requests, shutdown, start, status
@@ -77,3 +80,55 @@ def test_a_child_process_returns_the_type_and_hint_of_its_error() -> None:
     with pytest.raises(NoCluster) as missing:
         child.run(str(clusters.home()), "one", requests.Connect())
     assert "raykube up" in missing.value.hint
+
+
+def test_the_intents_of_one_operation_are_distinguished_by_their_subjects() -> None:
+    directory = clusters.create("one").folder
+    for operation, subject in (
+        (Operation.MOVE, "a"),
+        (Operation.MOVE, "b"),
+        (Operation.DRAIN, "c"),
+    ):
+        intents.record(directory, Intent(operation, "", subject=subject))
+    intents.discard(directory, Operation.MOVE, subject="a")
+    assert intents.subjects(directory, Operation.MOVE) == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("intent", "hint"),
+    [
+        (Intent(Operation.CREATE, "up"), "`raykube up --name one` with its other options finishes"),
+        (Intent(Operation.MOVE, ""), "the supervisor finishes it"),
+    ],
+)
+def test_an_intent_names_its_remedy(intent: Intent, hint: str) -> None:
+    assert intent.hint("one").startswith(hint)
+
+
+def test_a_second_change_of_the_plan_waits_for_the_first() -> None:
+    directory = clusters.create("one").folder
+    is_waiting = threading.Event()
+
+    def change_plan() -> bool:
+        with intents.exclusive(directory, Progress(lambda _event: is_waiting.set())):
+            return intents.is_plan_locked(directory)
+
+    with ThreadPoolExecutor() as pool:
+        with intents.exclusive(directory, Progress()):
+            second = pool.submit(change_plan)
+            assert is_waiting.wait(seconds())
+            assert not second.done()
+        assert second.result()
+    assert not intents.is_plan_locked(directory)
+
+
+def test_concurrent_operations_lose_no_intent() -> None:
+    directory = clusters.create("one").folder
+    subjects = [str(number) for number in range(8)]
+
+    def record(subject: str) -> None:
+        intents.record(directory, Intent(Operation.MOVE, "", subject=subject))
+
+    with ThreadPoolExecutor(len(subjects)) as pool:
+        list(pool.map(record, subjects))
+    assert sorted(intents.subjects(directory, Operation.MOVE)) == subjects

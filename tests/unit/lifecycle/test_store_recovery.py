@@ -22,7 +22,7 @@ from cluster.lifecycle import intents, start, status
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import StoreLost, UnfinishedOperation
 from cluster.lifecycle.intents import Intent, Operation
-from cluster.lifecycle.progress import Progress
+from cluster.lifecycle.progress import Event, Progress
 from cluster.lifecycle.store import store_directories, store_recovery
 from cluster.lifecycle.store.store_directories import Directories
 from raftstore import survivors, wire
@@ -281,3 +281,59 @@ def test_status_names_the_recovery_if_a_voter_is_lost_during_a_replacement(
     }
     [(_, hint)] = status.problems(members, is_stale=False, disk_full=False)
     assert "raykube store recover" in hint
+
+
+def messages_of_rebuild(cluster: ClusterSpec) -> str:
+    events: list[Event] = []
+    store_recovery.rebuild(cluster, HOSTS, Progress(events.append), locate)
+    return "\n".join(event.text for event in events)
+
+
+def test_a_recovery_says_which_data_it_has_used_and_which_is_lost() -> None:
+    cluster = founded(aux_store=["events"])
+    assert "nothing is rebuilt" in messages_of_rebuild(cluster)
+    write_log(cluster, "store-1", kept=1)
+    wipe(cluster, "store-0", "store-2", *locate(cluster).members_of(AUX))
+    messages = messages_of_rebuild(cluster)
+    assert "not using store-0: " in messages
+    assert "from store-1 at revision 2: any later writes are lost" in messages
+    assert "the aux-store has no survivor, and starts empty" in messages
+    assert "the old directories are kept" in messages
+    assert "nothing is rebuilt" not in messages
+
+
+def test_a_recovery_leaves_no_plain_copy_of_the_store_and_no_obsolete_intent() -> None:
+    cluster = founded()
+    intents.record(cluster.folder, Intent(Operation.REPLACE_MEMBER, "", subject="store-0"))
+    wipe(cluster, "store-0", "store-2")
+    rebuild(cluster)
+    assert intents.unfinished(cluster.folder) == []
+    assert not Path(cluster.path("recovery.db")).exists()
+
+
+def test_damaged_logs_are_noticed_only_on_request() -> None:
+    cluster = founded()
+    for member in ("store-0", "store-1"):
+        damage(cluster, member, "entries after the snapshot")
+    check(cluster)
+    with pytest.raises(StoreLost, match="has lost its quorum"):
+        store_directories.check_quorum(cluster, locate(cluster), reads_logs=True)
+
+
+def test_each_directory_is_read_on_its_own_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    def ask(host: Machine, function: str, *arguments: Any) -> Any:
+        asked.append(host)
+        return pkgutil.resolve_name(function)(*arguments)
+
+    asked: list[Machine] = []
+    own, other, lost = (Machine(f"10.0.0.{n}", f"host-{n}", str(n), {}) for n in range(3))
+    monkeypatch.setattr("actors.hosts.ray.machines", lambda: [own, other])
+    monkeypatch.setattr("actors.hosts.ray.own_machine", lambda _live: own)
+    monkeypatch.setattr("actors.hosts.ray.ask", ask)
+    monkeypatch.setattr("actors.hosts.ray.follow", ask)
+    cluster = founded()
+    directories = Directories.in_ray(cluster, [own, other, lost])
+    problems = survivors.problems(directories.inspect(MAIN), cluster.store_id(MAIN))
+    assert problems == ["store-2: its host host-2 is not in the Ray cluster"]
+    assert [*directories.export("store-1")] == [*directories.export("store-0")]
+    assert asked == [other, other]

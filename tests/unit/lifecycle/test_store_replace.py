@@ -3,20 +3,45 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import pathlib
 import shutil
+from collections import defaultdict
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Any
+from unittest import mock
 
 import pytest
 from local_store import keys, run, until_named
 
+from actors.control import messages
+from actors.errors import ActorError
+from actors.placement import Machine
+from actors.supervision import Phase
+from cluster import compose
 from cluster.cli.progress import Progress
+from cluster.compose import store_access
 from cluster.compose.store_access import MemberAddresses
+from cluster.lifecycle import intents, startup
+from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.store import store_client, store_replace
 from cluster.lifecycle.store.store_replace import Replacement
+from raftstore import survivors
 from raftstore.client import StoreClient
-from raftstore.types import ALL_FROM
+from raftstore.errors import (
+    LearnerNotReady,
+    MemberNotLearner,
+    NotEnoughStarted,
+    Unavailable,
+    UnhealthyCluster,
+)
+from raftstore.failures import Reason
+from raftstore.identity import format_id
+from raftstore.raft.consensus import Position
+from raftstore.survivors import Copy
+from raftstore.types import ALL_FROM, AddedMember, Member, Members, MemberStatus
 
 
 class Interrupted(Exception):
@@ -154,3 +179,219 @@ def test_a_replacement_that_would_lose_quorum_is_rejected(tmp_path: pathlib.Path
         assert refused.value.hint
 
     run(tmp_path, 2, scenario)
+
+
+class ScriptedStore:
+    """The client of a store whose members, states and refusals a test sets."""
+
+    def __init__(self, cluster: compose.ClusterSpec) -> None:
+        self.cluster = cluster
+        self.places = store_access.all_places(cluster.folder)
+        self.members = [
+            Member(number, name, [place.peer], [place.client], learner=False)
+            for number, (name, place) in enumerate(self.places.items(), 1)
+        ]
+        self.reported_id = 1
+        """The ID with which `store-0` responds, or 0 if it is down."""
+        self.copy = Copy()
+        """The data directory of `store-0`."""
+        self.states: dict[str, Any] = {"store-0": {"reason": Reason.DATA_DAMAGED}}
+        self.errors: dict[str, list[Exception]] = defaultdict(list)
+        """The errors of the next calls of each kind."""
+        self.changes: list[str] = []
+        self.requests: list[object] = []
+        self.starts = True
+
+    def _attempt(self, kind: str) -> None:
+        if self.errors[kind]:
+            raise self.errors[kind].pop(0)
+
+    async def member_list(self) -> Members:
+        self._attempt("list")
+        return Members(0xC, self.members)
+
+    async def member_remove(self, member_id: int) -> None:
+        self._attempt("remove")
+        self.changes.append(f"remove {member_id}")
+        self.members = [each for each in self.members if each.id != member_id]
+
+    async def member_add(self, peers: list[str], *, learner: bool) -> AddedMember:
+        self._attempt("add")
+        self.changes.append("add a learner" if learner else "add a voter")
+        self.members.append(Member(9, "", peers, [], learner))
+        return AddedMember(self.members[-1], Members(0xC, self.members))
+
+    async def member_promote(self, member_id: int) -> None:
+        self._attempt("promote")
+        self.changes.append(f"promote {member_id}")
+
+    async def status(self) -> list[MemberStatus]:
+        # The last response is from a member of another store, whose log proves nothing.
+        return [_status(2, raft_index=10), _status(77, raft_index=1000)]
+
+    @contextlib.asynccontextmanager
+    async def member(self, _address: str) -> AsyncIterator[Any]:
+        failure = None if self.reported_id else Unavailable("down")
+        yield mock.AsyncMock(
+            status=mock.AsyncMock(return_value=_status(self.reported_id), side_effect=failure)
+        )
+
+    def call_supervisor(self, _folder: str, request: object) -> None:
+        self._attempt("supervisor")
+        self.requests.append(request)
+        self.reported_id = 9 if self.starts else 0
+
+    def replace(self, wait_s: float = 3600, **options: bool) -> bool:
+        return store_replace.replace_member(
+            "one", "store-0", wait_s, Progress(quiet=True), **options
+        )
+
+
+def _status(member_id: int, raft_index: int = 0) -> MemberStatus:
+    return MemberStatus("", "", "", 1, 1, raft_index, raft_index, 0, True, member_id)
+
+
+REBUILT = ["remove 1", "add a learner", "promote 9"]
+IDENTITY = {"identity": {"cluster": "c", "member": "9"}}
+
+
+@pytest.fixture
+def scripted(monkeypatch: pytest.MonkeyPatch) -> ScriptedStore:
+    cluster = clusters.create("one")
+    plan = compose.plan(cluster, [Machine("127.0.0.1", "", "1", {})])
+    startup.save(cluster, plan, cluster.ray_address)
+    store = ScriptedStore(cluster)
+    monkeypatch.setattr(store_replace, "POLL_S", 0)
+    monkeypatch.setattr(store_client, "run", lambda _, work, _group: asyncio.run(work(store)))
+    monkeypatch.setattr(store_replace.control, "call", store.call_supervisor)
+    monkeypatch.setattr(startup, "components", lambda _folder: store.states)
+    monkeypatch.setattr(survivors, "inspect_directory", lambda *_: store.copy)
+    return store
+
+
+def test_a_member_that_reports_damage_restarts_with_a_new_identity(scripted: ScriptedStore) -> None:
+    scripted.reported_id = 0
+    assert scripted.replace()
+    assert scripted.changes == REBUILT
+    assert scripted.requests == [messages.Configure("store-0", IDENTITY)]
+    assert intents.unfinished(scripted.cluster.folder) == []
+
+
+def test_a_moved_member_restarts_on_its_new_host(scripted: ScriptedStore) -> None:
+    scripted.reported_id = 0
+    spec = mock.Mock()
+    assert store_replace.rebuild(
+        scripted.cluster, "store-0", 3600, Progress(quiet=True), moved=spec
+    )
+    assert scripted.requests == [messages.Replace(spec, IDENTITY)]
+
+
+def test_a_member_of_this_store_is_not_replaced_as_a_foreign_one(scripted: ScriptedStore) -> None:
+    scripted.reported_id = 2
+    assert not scripted.replace(if_foreign=True)
+    scripted.reported_id = 77
+    assert scripted.replace(if_foreign=True)
+
+
+@pytest.mark.parametrize("option", ["is_automatic", "if_foreign"])
+def test_only_a_user_replaces_a_member_with_entries_that_the_store_lacks(
+    scripted: ScriptedStore, option: str
+) -> None:
+    scripted.reported_id = 77
+    scripted.copy = Copy(format_id(0xC), position=Position(index=11, term=1))
+    with pytest.raises(LifecycleError, match="entry 11, and the store's only 10"):
+        scripted.replace(**{option: True})
+    assert scripted.changes == []
+    assert scripted.replace()
+
+
+def test_an_unknown_member_is_not_replaced(scripted: ScriptedStore) -> None:
+    with pytest.raises(LifecycleError, match="no member named store-7"):
+        store_replace.replace_member("one", "store-7", 1, Progress(quiet=True))
+    assert scripted.changes == []
+
+
+def test_no_replacement_begins_without_a_majority(scripted: ScriptedStore) -> None:
+    scripted.errors["list"] = [Unavailable("no leader")]
+    with pytest.raises(LifecycleError, match="without a majority"):
+        scripted.replace()
+    assert intents.unfinished(scripted.cluster.folder) == []
+
+
+def test_the_temporary_refusals_of_a_new_leader_are_outlasted(scripted: ScriptedStore) -> None:
+    scripted.reported_id = 0
+    scripted.errors["remove"] = [UnhealthyCluster(""), NotEnoughStarted("")]
+    scripted.errors["add"] = [UnhealthyCluster("")]
+    scripted.errors["promote"] = [LearnerNotReady(""), UnhealthyCluster(""), NotEnoughStarted("")]
+    assert scripted.replace()
+    assert scripted.changes == REBUILT
+
+
+@pytest.mark.parametrize(("step", "text"), [("remove", "its majority"), ("add", "can be added")])
+def test_a_lasting_refusal_stops_a_replacement(
+    scripted: ScriptedStore, step: str, text: str
+) -> None:
+    scripted.reported_id = 0
+    scripted.errors[step] = [UnhealthyCluster("")]
+    place = scripted.places["store-0"]
+    replacement = Replacement(
+        scripted, "store-0", place, print, Progress(quiet=True), 0, silent_s=-1
+    )
+    with pytest.raises(LifecycleError, match=text):
+        asyncio.run(replacement.run())
+
+
+def test_a_member_that_is_only_starting_is_not_replaced(scripted: ScriptedStore) -> None:
+    def is_broken() -> bool:
+        scripted.reported_id = 1
+        return False
+
+    scripted.reported_id = 0
+    place = scripted.places["store-0"]
+    replacement = Replacement(
+        scripted,
+        "store-0",
+        place,
+        print,
+        Progress(quiet=True),
+        0,
+        silent_s=3600,
+        is_broken=is_broken,
+    )
+    assert not asyncio.run(replacement.run())
+
+
+def test_a_promotion_whose_response_was_lost_counts(scripted: ScriptedStore) -> None:
+    scripted.reported_id = 0
+    scripted.errors["promote"] = [MemberNotLearner("")]
+    assert scripted.replace()
+    assert scripted.changes == REBUILT[:2]
+
+
+@pytest.mark.parametrize(
+    ("cause", "text"),
+    [("slow", r"not in sync after 0 s \(no response\)"), ("away", "has left"), ("alone", "silent")],
+)
+def test_an_unfinished_replacement_records_its_learner_and_resumes(
+    scripted: ScriptedStore, cause: str, text: str
+) -> None:
+    scripted.reported_id = 0
+    scripted.starts = False
+    if cause == "away":
+        scripted.states["store-0"]["phase"] = Phase.AWAY
+    if cause == "alone":
+        scripted.errors["supervisor"] = [ActorError("the supervisor is silent")]
+    with pytest.raises(LifecycleError, match=text):
+        scripted.replace(wait_s=0 if cause == "slow" else 3600)
+    [intent] = intents.unfinished(scripted.cluster.folder)
+    assert intent.details == {"learner_peers": [scripted.places["store-0"].peer]}
+    scripted.starts = True
+    assert scripted.replace()
+    assert scripted.changes == REBUILT
+
+
+def test_a_refused_removal_is_repeated_after_the_others(scripted: ScriptedStore) -> None:
+    scripted.errors["remove"] = [UnhealthyCluster("")]
+    for _ in range(2):
+        store_replace.remove_members(scripted.cluster, ["store-0", "store-1"])
+        assert scripted.changes == ["remove 2", "remove 1"]
