@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from actors.seams.clock import SystemClock
+from actors.simulation.loop import VirtualLoop
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.roots import InUse
 from cluster.engine.interface.images import HOST_IMAGE, Credentials, Image, PullFailed
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.host import node_object
@@ -250,3 +256,79 @@ def test_the_node_reports_its_largest_images() -> None:
     found = node_object.image_list([image(f"i{n}", n) for n in range(80)])
     assert len(found) == 50
     assert found[0] == {"names": ["i79"], "sizeBytes": 79}
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_valid"),
+    [
+        ({"low_percent": 0, "high_percent": 0}, True),
+        ({"high_percent": 100}, True),
+        ({"low_percent": -1}, False),
+        ({"low_percent": 86}, False),
+        ({"high_percent": 101}, False),
+        ({"min_age_s": 60, "max_age_s": 61}, True),
+        ({"min_age_s": 60, "max_age_s": 60}, False),
+    ],
+)
+def test_contradictory_thresholds_are_rejected(fields: dict[str, int], is_valid: bool) -> None:
+    with contextlib.nullcontext() if is_valid else pytest.raises(ValueError, match="garbage"):
+        Thresholds(**fields)
+
+
+def test_a_large_disk_is_collected_exactly_from_its_high_threshold() -> None:
+    thresholds = Thresholds(high_percent=85)
+    assert Disk(100_000, 15_001).excess_bytes(thresholds) == 0
+    assert Disk(100_000, 15_000).excess_bytes(thresholds) == 5000
+    assert Disk(100, 15).excess_bytes(Thresholds(low_percent=85)) == 0
+
+
+def collector_of(service: Any, clock: Any, free_bytes: int = 5, **more: Any) -> ImageCollector:
+    return ImageCollector(
+        service, clock, lambda: Disk(100, free_bytes), Thresholds(), print, **more
+    )
+
+
+def test_no_more_is_removed_than_needed_and_an_image_that_a_pod_has_just_taken_is_skipped() -> None:
+    class Racing(Service):
+        async def remove(self, image_id: str) -> None:
+            if image_id == "sha256:a":
+                raise InUse
+            await super().remove(image_id)
+
+    service, records = Racing(*map(image, "abcd")), mock.Mock()
+    assert asyncio.run(collector_of(service, Clock(), records=records).free(20)) == 20
+    assert list(service.images) == ["a", "d"]
+    records.keep_only.assert_called_once_with([f"sha256:{name}" for name in "abcd"], Clock.now_s)
+
+
+@pytest.mark.parametrize(
+    ("running_s", "free_bytes", "former_trees"),
+    [(0, 90, []), (0, 5, [False]), (collection.PERIOD_S, 90, [True])],
+)
+def test_a_kubelet_that_has_just_started_keeps_the_trees_of_earlier_releases(
+    running_s: float, free_bytes: int, former_trees: list[bool]
+) -> None:
+    service, clock = mock.create_autospec(LocalImages, instance=True), Clock()
+    service.list.return_value = []
+    collector = collector_of(service, clock, free_bytes)
+    clock.now_s += running_s
+    asyncio.run(collector.collect())
+    assert [call.kwargs["former_trees"] for call in service.collect.mock_calls] == former_trees
+
+
+def test_collection_repeats_after_a_failure_until_it_is_stopped(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async def run() -> None:
+        service = mock.AsyncMock()
+        service.list.side_effect = [OSError("the runtime is down"), *[[]] * 9]
+        collector = collector_of(service, SystemClock(), free_bytes=90)
+        collector.start()
+        await asyncio.sleep(2.5 * collection.PERIOD_S)
+        await collector.stop()
+        await asyncio.sleep(2 * collection.PERIOD_S)
+        assert service.list.call_count == 3
+
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(run())
+    assert "the runtime is down" in caplog.text

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tarfile
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
@@ -300,3 +301,63 @@ def test_a_leased_blob_is_collected_only_after_its_lease(
         assert (store.has(leased), store.has(other)) == (True, leases_all)
     store.collect()
     assert (store.has(leased), store.has(other)) == (False, False)
+
+
+def test_a_container_keeps_the_layers_of_an_image_that_has_lost_its_name(
+    made: Any, store: ImageStore, tmp_path: Path
+) -> None:
+    folder = made.layout(tmp_path / "l", "app:1", made.tar_of(("a", b"1")))
+    (image,) = packing.load(store, str(folder), "amd64")
+    roots = Roots(store)
+    container = roots.use(image)
+    store.forget_name(image.tags[0])
+    roots.collect()
+    assert Path(roots.layers(image)[0], "a").read_bytes() == b"1"
+    assert not store.has(image.layers[0].digest)
+    os.close(container)
+    roots.collect()
+    assert [os.listdir(Path(store.folder, name)) for name in ("layers", "roots")] == [[], []]
+    assert [*Path(store.folder).glob("trash-*")] == []
+
+
+def test_the_removal_of_an_image_keeps_what_another_one_shares(
+    made: Any, store: ImageStore, tmp_path: Path
+) -> None:
+    base, roots = made.tar_of(("base", b"0")), Roots(store)
+    images = []
+    for name in "ab":
+        folder = made.layout(tmp_path / name, f"{name}:1", base, made.tar_of((name, b"1")))
+        images += packing.load(store, str(folder), "amd64")
+        os.close(roots.use(images[-1]))
+    removed, kept = images
+    roots.remove(removed.image_id)
+    assert store.images() == [kept]
+    assert roots.is_unpacked(kept)
+    assert roots.lock_path(kept.image_id).exists()
+    assert [store.has(layer.digest) for layer in removed.layers] == [True, False]
+
+
+def test_an_image_keeps_the_index_by_which_it_was_pulled(
+    made: Any, store: ImageStore, tmp_path: Path
+) -> None:
+    folder = made.layout(tmp_path / "l", "app:1", made.tar_of(("a", b"1")))
+    (image,) = packing.load(store, str(folder), "amd64")
+    index = store.add(b"an index of several platforms")
+    store.name(image.manifest, [parse(f"app@{index}")])
+    os.utime(store.path(index), (0, 0))
+    assert store.collect() == 0
+    assert store.has(index)
+
+
+@pytest.mark.parametrize(
+    ("name", "age_hours", "is_kept"),
+    [("blob", 0.5, True), ("blob", 2, False), ("blob.part", 2, True), ("blob.part", 25, False)],
+)
+def test_the_files_of_a_failed_pull_stay_for_its_retry(
+    store: ImageStore, name: str, age_hours: float, is_kept: bool
+) -> None:
+    path = Path(store.path(name))
+    path.write_bytes(b"12345")
+    os.utime(path, (time.time() - 3600 * age_hours,) * 2)
+    assert store.collect() == (0 if is_kept else 5)
+    assert path.exists() == is_kept
