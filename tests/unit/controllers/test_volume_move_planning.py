@@ -13,7 +13,7 @@ from cluster.controllers.storage.moves import planning
 from cluster.controllers.storage.moves.planning import Group
 from cluster.machinery import local_volumes, meta, volume_moves
 from cluster.machinery.meta import Object
-from cluster.machinery.volume_moves import Move, Phase, Report, Request, Role, State
+from cluster.machinery.volume_moves import Move, Phase, Report, Request, Role, State, Transfer
 
 RUNNING = Move(Phase.COPYING, "m1", 1, "a", "b", ("v",))
 APART = {
@@ -183,3 +183,146 @@ def test_the_back_off_of_a_drain_ends_well_before_its_deadline(
     failed = Move(Phase.FAILED, failed_targets=("b",) * failures, changed_s=1000.0)
     request = Request(is_drain=True, deadline_s=deadline_s)
     assert planning.retry_at_s(failed, request) == expected_s
+
+
+def test_a_users_target_and_a_drains_times_both_count() -> None:
+    drain = Request(is_drain=True, deadline_s=50)
+    merged = planning.merge_requests([Request(target="b", deletes_pods=True), drain])
+    assert merged == replace(drain, target="b", deletes_pods=True)
+    assert planning.merge_requests([]) is None
+
+
+def changed(phase: str = "Bound", metadata: Object | None = None, **spec: Any) -> Object:
+    usual = volume(RUNNING)
+    metadata = usual["metadata"] | (metadata or {})
+    return {"metadata": metadata, "spec": usual["spec"] | spec, "status": {"phase": phase}}
+
+
+@pytest.mark.parametrize(
+    ("each", "cause"),
+    [
+        (changed(persistentVolumeReclaimPolicy="Delete"), ""),
+        (changed("Released", persistentVolumeReclaimPolicy="Retain"), ""),
+        (changed("Released", persistentVolumeReclaimPolicy="Delete"), "it is being deleted"),
+        (changed("Failed", {"deletionTimestamp": "now"}), "it is being deleted"),
+        (changed(csi={"driver": local_volumes.DRIVER, "volumeHandle": ".."}), "is invalid"),
+        (changed(csi={"driver": "other", "volumeHandle": "v"}), "only volumes of"),
+        (changed(nodeAffinity={}), "exactly one node"),
+    ],
+)
+def test_a_move_fails_once_its_volume_cannot_move(each: Object, cause: str) -> None:
+    group = Group([each], [], [], Request())
+    phase, message = planning.next_phase(RUNNING, group, node("a"), node("b"), 100.0)
+    assert phase == (Phase.FAILED if cause else Phase.COPYING)
+    assert cause in message
+    assert planning.may_discard(each, {}, 100.0) == bool(cause)
+
+
+def tainted(name: str) -> Object:
+    return node(name) | {"spec": {"taints": [{"key": "gpu", "effect": "NoSchedule"}]}}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "named", "outcome"),
+    [
+        ([], "", "there is no other node"),
+        ([node("b")], "c", "there is no other node c"),
+        ([node("b"), tainted("c")], "c", "c"),
+        ([tainted("b")], "", "no node is suitable: b has a taint"),
+        ([tainted("c"), tainted("b")], "", "no node is suitable: b has a taint, like 1 more"),
+        ([node("stale")], "", "no node is suitable: stale has yet to delete an earlier copy"),
+        ([node("b", **{"ray.io/market-type": "spot"}), node("c")], "", "c"),
+    ],
+)
+def test_the_target_of_a_volume_without_pods(nodes: list[Object], named: str, outcome: str) -> None:
+    group = Group([volume(Move(stale_copies={"stale": "m0"}))], [], [], Request(target=named))
+    target, problem = planning.choose_target(group, nodes, NodeFit(nodes, []), lambda _: True)
+    assert (meta.name(target) if target else problem) == outcome
+
+
+def test_the_node_with_the_most_free_cpu_is_preferred() -> None:
+    assert choose(pod("p", "a"), [node("b"), node("c", cpu="8")]) == "c"
+
+
+@pytest.mark.parametrize(
+    ("phase", "stale_copies", "failed_targets"),
+    [
+        (Phase.COPYING, {"x": "m0"}, ("x",)),
+        (Phase.STOPPING, {"x": "m0"}, ("x",)),
+        (Phase.MOVED, {"x": "m0", "a": "m1"}, ()),
+        (Phase.FAILED, {"x": "m0", "b": "m1"}, ("x", "b")),
+    ],
+)
+def test_only_the_copy_that_has_lost_becomes_stale(
+    phase: Phase, stale_copies: dict[str, str], failed_targets: tuple[str, ...]
+) -> None:
+    earlier = Move(Phase.FAILED, "m0", 4, stale_copies={"x": "m0"}, failed_targets=("x",))
+    move = planning.in_phase(planning.begun(earlier, RUNNING, 10.0), phase, "", 20.0)
+    assert (move.number, move.stale_copies, move.failed_targets) == (
+        5,
+        stale_copies,
+        failed_targets,
+    )
+    assert move.changed_s == (10 if phase == Phase.COPYING else 20)
+
+
+@pytest.mark.parametrize(
+    ("move", "source", "target", "message"),
+    [
+        (RUNNING, None, node("b"), "a was lost before the copy was complete"),
+        (RUNNING, None, None, "a was lost before the copy was complete"),
+        (RUNNING, node("a"), None, "b was lost"),
+        (RUNNING, node("a"), node("b") | {"status": {}}, "b was lost"),
+        (RUNNING, node("a"), node("b") | {"spec": {"unschedulable": True}}, "b was cordoned"),
+        (RUNNING, node("a"), node("b", report=Report("m1", State.FAILED, error="full")), "full"),
+        (replace(RUNNING, group=("w",)), node("a"), node("b"), "a new pod also uses the volume v"),
+    ],
+)
+def test_a_failed_move_names_its_cause(
+    move: Move, source: Object | None, target: Object | None, message: str
+) -> None:
+    group = Group([volume(move)], [], [], Request(is_drain=True))
+    assert planning.next_phase(move, group, source, target, 100.0) == (Phase.FAILED, message)
+
+
+@pytest.mark.parametrize("state", [State.CAUGHT_UP, State.COMPLETE])
+def test_pods_stop_only_when_the_copy_has_caught_up(state: State) -> None:
+    assert phase_of(RUNNING, Report(), pod("p", "a")) == Phase.COPYING
+    assert phase_of(RUNNING, Report("m1", state), pod("p", "a")) == Phase.STOPPING
+    bare = pod("p", "a", owner="")
+    request = Request(deletes_pods=True)
+    assert phase_of(RUNNING, Report("m1", state), bare, request=request) == Phase.STOPPING
+
+
+@pytest.mark.parametrize(("phase", "seals"), [(Phase.COPYING, False), (Phase.STOPPING, True)])
+def test_the_source_is_sealed_only_when_its_pods_stop(phase: Phase, seals: bool) -> None:
+    source = node("a")
+    source["status"]["addresses"] = [
+        {"type": "Hostname", "address": "a"},
+        {"type": "InternalIP", "address": "10.0.0.1"},
+    ]
+    source["status"]["daemonEndpoints"] = {"kubeletEndpoint": {"Port": 10250}}
+    moving = volume(replace(RUNNING, phase=phase))
+    assert planning.transfers(moving, {"a": source, "b": node("b")}, 100.0) == {
+        "a": Transfer(Role.SEND, "m1", 1, "b", "", seals),
+        "b": Transfer(Role.RECEIVE, "m1", 1, "a", "10.0.0.1:10250"),
+    }
+    assert planning.transfers(moving, {"a": source}, 100.0) == {}
+
+
+def test_stale_copies_go_only_while_the_original_is_safe() -> None:
+    nodes = {"a": node("a")}
+    assert planning.may_discard(volume(request=Request(deadline_s=101)), nodes, 100.0)
+    assert not planning.may_discard(volume(request=Request(deadline_s=100)), nodes, 100.0)
+    assert not planning.may_discard(volume(), {"a": node("a") | {"status": {}}}, 100.0)
+    malformed = changed(metadata={"annotations": {volume_moves.REQUEST: "["}})
+    assert planning.may_discard(malformed, nodes, 100.0)
+
+
+def test_a_stale_copy_is_forgotten_only_when_its_node_reports_its_deletion() -> None:
+    move = Move(stale_copies={"b": "m1", "c": "m1", "gone": "m1"})
+    nodes = {
+        "b": node("b", report=Report("m1", State.DISCARDED)),
+        "c": node("c", report=Report("m0", State.DISCARDED)),
+    }
+    assert list(planning.without_discarded(volume(move), nodes).stale_copies) == ["c", "gone"]

@@ -96,3 +96,23 @@ def test_malformed_requests_are_ignored() -> None:
     annotations = {f"{shared_volumes.REQUEST_PREFIX}{n}": text for n, text in enumerate(texts)}
     requests = shared_volumes.requests_of({"metadata": {"annotations": annotations}})
     assert list(requests.values()) == [request]
+
+
+@pytest.mark.parametrize("path", ["share", "/share/../etc"])
+def test_a_shared_directory_needs_a_plain_absolute_path(path: str) -> None:
+    with pytest.raises(OSError, match="must be an absolute path"):
+        SharedDirectory(path)
+
+
+def test_a_file_system_that_is_not_mounted_is_not_taken_for_an_empty_one(tmp_path: Path) -> None:
+    directory, location = create(tmp_path / "share")
+    (tmp_path / "share").rename(tmp_path / "unmounted")
+    for action in (directory.verify, directory.delete, lambda _: directory.ensure_id()):
+        with pytest.raises(OSError, match="does not exist on this host"):
+            action(location)
+
+
+def test_only_pods_can_reach_the_files_of_a_new_volume(tmp_path: Path) -> None:
+    create(tmp_path)
+    names = ".raykube-id", "pvc-1", "pvc-1/data"
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in names] == [0o755, 0o700, 0o777]

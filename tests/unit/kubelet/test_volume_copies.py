@@ -6,15 +6,19 @@ import contextlib
 import mmap
 import os
 import random
+import shutil
 import socket
 import stat
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from actors import state_files
 from cluster.engine.system import id_maps
+from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.local_store import LocalStore
 from cluster.kubelet.volumes.moving import protocol, reading
 from cluster.kubelet.volumes.moving.copies import VolumeCopies
@@ -398,3 +402,152 @@ def test_a_copy_that_keeps_killing_its_kubelet_is_given_up(tmp_path: Path) -> No
     with pytest.raises(MoveFailed, match="has restarted 3 times"):
         copies.begin_receiving("v", "m1")
     assert copies.discard("v", "m1")
+
+
+def test_an_incomplete_copy_is_neither_used_nor_sent_on(tmp_path: Path) -> None:
+    copies = VolumeCopies(LocalStore(str(tmp_path)))
+    copies.begin_receiving("v", "m1")
+    with pytest.raises(NotReady, match="incomplete copy"):
+        copies.admit("v", Move())
+    with pytest.raises(MoveFailed, match="incomplete copy"):
+        copies.check_original("v", was_listed=False)
+
+
+def test_only_a_volume_that_no_pod_has_used_moves_as_an_empty_one(tmp_path: Path) -> None:
+    store = LocalStore(str(tmp_path))
+    with pytest.raises(MoveFailed, match="is missing"):
+        VolumeCopies(store).check_original("v", was_listed=True)
+    VolumeCopies(store).check_original("v", was_listed=False)
+    assert store.held() == {"v"}
+    VolumeCopies(store).check_original("v", was_listed=True)
+
+
+def test_a_volume_can_return_to_its_former_node_and_is_missed_there_if_lost(
+    original: tuple[LocalStore, VolumeCopies],
+) -> None:
+    store, copies = original
+    copies.seal("v", Transfer(Role.SEND, "m1", 1))
+    copies.discard("v", "m1")
+    with killed_at(-1):
+        receive(copies, "m2")
+    assert not copies.discard("v", "m1"), "a late order must not delete the returned volume"
+    shutil.rmtree(store.path("v"))
+    assert store.lost()
+    assert not copies.is_received("v", "m2")
+
+
+@pytest.mark.parametrize("user", ["below", "loop_devices"])
+def test_a_volume_is_not_sealed_while_anything_can_write_to_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, user: str
+) -> None:
+    store = LocalStore(str(tmp_path))
+    os.makedirs(store.path("v", "mount"))
+    Path(store.path("v", "image")).touch()
+    unmounted: list[str] = []
+    monkeypatch.setattr(mounting, "unmount", unmounted.append)
+    monkeypatch.setattr(mounting, "loop_devices", lambda _image: [])
+    monkeypatch.setattr(mounting, user, lambda _path: ["the user"])
+    with pytest.raises(OSError, match=r"^the user (is )?still"):
+        VolumeCopies(store).seal("v", Transfer(Role.SEND, "m1", 1))
+    assert not VolumeCopies(store).is_sealed("v", "m1")
+    assert unmounted == [store.path("v", "mount")]
+
+
+def test_a_move_id_cannot_name_another_file(tmp_path: Path) -> None:
+    with pytest.raises(MoveFailed, match="invalid move ID"):
+        VolumeCopies(LocalStore(str(tmp_path))).begin_receiving("v", "../m1")
+
+
+def test_each_state_is_on_disk_before_it_is_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def sync(path: str, _call: object = None) -> None:
+        """Record the names that a directory has on disk."""
+        if os.path.isdir(path):
+            durable[Path(path).name] = sorted(os.listdir(path))
+        if _call is reading.syscalls.syncfs:
+            durable["all files"] = sorted(os.listdir(path))
+
+    durable: dict[str, list[str]] = {}
+    monkeypatch.setattr(state_files, "sync", sync)
+    copies = VolumeCopies(LocalStore(str(tmp_path)))
+    receive(copies, "m1")
+    assert (durable["all files"], durable["v"]) == (["incoming"], ["data"])
+    assert durable["created-volumes"] == ["v", "v_received_m1"]
+    copies.admit("v", Move(Phase.MOVED, "m1", 1))
+    assert durable["created-volumes"] == ["v"]
+    copies.seal("v", Transfer(Role.SEND, "m2", 2))
+    assert durable["created-volumes"] == ["v", "v_sealed_2_m2"]
+
+
+def test_a_file_that_was_absent_during_a_pass_is_copied_by_the_next(copy: Copy) -> None:
+    (copy.data / "directory").mkdir()
+    (copy.data / "directory/file").write_text("content")
+    (copy.data / "newest").touch()
+    wait_until_settled(copy)
+    copy.run_pass(meanwhile=lambda: (copy.data / "directory").rename(copy.data / "hidden"))
+    (copy.data / "hidden").rename(copy.data / "directory")
+    copy.finish()
+    assert (copy.target / "data/directory/file").read_text() == "content"
+
+
+@pytest.mark.parametrize(
+    ("tamper", "text"),
+    [
+        (lambda data: (data / "extra").touch(), "'data/extra' differs"),
+        (lambda data: os.truncate(data / "file", 1), "'data/file' differs"),
+    ],
+)
+def test_a_copy_that_differs_from_its_listing_is_not_finished(
+    copy: Copy, tamper: Callable[[Path], None], text: str
+) -> None:
+    (copy.data / "file").write_text("content")
+    entries = copy.run_pass(is_final=True)
+    tamper(copy.target / "data")
+    with pytest.raises(MoveFailed, match=text):
+        copy.replica.finish(entries)
+
+
+def test_a_write_during_the_last_pass_fails_the_copy(copy: Copy) -> None:
+    (copy.data / "file").write_text("content")
+    entries = copy.run_pass(is_final=True, meanwhile=(copy.data / "file").unlink)
+    with pytest.raises(MoveFailed, match="changed although no pod uses the volume"):
+        copy.replica.finish(entries)
+
+
+def test_a_later_pass_needs_space_only_for_its_growth(
+    copy: Copy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (copy.data / "file").write_bytes(b"x" * (1 << 20))
+    copy.run_pass()
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
+    copy.run_pass()
+    (copy.data / "more").write_bytes(b"x" * (1 << 20))
+    with pytest.raises(MoveFailed, match="needs 1 MiB, but the target's disk has 0 MiB"):
+        copy.run_pass()
+
+
+@pytest.mark.parametrize(
+    ("fields", "text"),
+    [
+        ({"uid": 5000}, "owner 5000:0 .* is not mapped"),
+        ({"gid": 5000}, "owner 0:5000 .* is not mapped"),
+        ({"path": b"image"}, "needs loop devices"),
+        ({"path": b"data"}, "inconsistent"),
+        ({"same_as": b"../outside"}, "inconsistent"),
+        ({"path": b"other"}, "invalid path"),
+    ],
+)
+def test_a_listing_that_the_target_cannot_store_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fields: dict[str, Any], text: str
+) -> None:
+    some_ids = id_maps.IdMaps(((0, 0, 1000),), ((0, 0, 1000),))
+    monkeypatch.setattr(id_maps, "available", lambda: some_ids)
+    monkeypatch.setattr(mounting, "can_loop", lambda: False)
+    copy = Copy(tmp_path)
+    (copy.data / "file").touch()
+    listing = reading.walk(str(copy.source), 0, is_final=True)
+    directory, file = (each._replace(uid=0, gid=0) for each in listing)
+    with pytest.raises(MoveFailed, match=text):
+        copy.replica.begin_pass([directory, file._replace(**fields)], has_single_id=False)
+    assert not os.listdir(copy.target)

@@ -563,3 +563,83 @@ def test_a_volume_inside_a_projected_volume_keeps_its_mount_point(manager: Volum
     set_up(manager, obj)
     assert "new" in Path(outer.source, "labels").read_text()
     assert Path(outer.source, "a/b").is_dir()
+
+
+def test_a_volume_that_is_a_directory_stays_one_when_its_node_gains_loop_devices(
+    tmp_path: Path,
+) -> None:
+    store = LocalStore(str(tmp_path))
+    store.make("pvc-1", 1 << 20, block=False, limited=False)
+    place = Path(store.mount_point("pvc-1", block=False))
+    assert stat.S_IMODE(place.stat().st_mode) == 0o777
+    (place / "file").write_text("kept")
+    place.chmod(0o750)
+    store.make("pvc-1", 1 << 20, block=False, limited=True)
+    assert ((place / "file").read_text(), stat.S_IMODE(place.stat().st_mode)) == ("kept", 0o750)
+
+
+@pytest.fixture
+def devices(monkeypatch: pytest.MonkeyPatch) -> mock.Mock:
+    """Stand in for the programs that manage loop devices, which most hosts of tests lack."""
+    devices = mock.Mock()
+    mounted: set[str] = set()
+
+    def mount_image(_image: str, target: str) -> None:
+        mounted.add(target)
+        Path(target, "lost+found").mkdir(exist_ok=True)
+
+    devices.mount_image.side_effect = mount_image
+    devices.attach_loop.return_value = "/dev/loop7"
+    for name in ("run", "mount_image", "attach_loop", "detach_loops", "grow_image", "grow_device"):
+        monkeypatch.setattr(mounting, name, getattr(devices, name))
+    monkeypatch.setattr(mounting, "can_loop", lambda: True)
+    monkeypatch.setattr(mounting, "formatted_bytes", os.path.getsize)
+    monkeypatch.setattr(mounting, "is_mounted", mounted.__contains__)
+    monkeypatch.setattr(mounting, "unmount", mounted.discard)
+    return devices
+
+
+def calls_of(devices: mock.Mock) -> list[str]:
+    names = [name for name, _, _ in devices.mock_calls]
+    devices.reset_mock()
+    return names
+
+
+def test_a_file_system_is_formatted_once_and_resized_only_while_unmounted(
+    tmp_path: Path, devices: mock.Mock
+) -> None:
+    store = LocalStore(str(tmp_path))
+    make = partial(store.make, "pvc-1", 8 << 20, block=False, limited=True)
+    place = Path(store.mount_point("pvc-1", block=False))
+    make()
+    assert calls_of(devices) == ["run", "grow_image", "mount_image"]
+    assert (os.listdir(place), stat.S_IMODE(place.stat().st_mode)) == ([], 0o777)
+    make()
+    assert calls_of(devices) == []
+    (place / "file").touch()
+    place.chmod(0o750)
+    store.leave("pvc-1")
+    make()
+    assert calls_of(devices) == ["grow_image", "mount_image"]
+    assert stat.S_IMODE(place.stat().st_mode) == 0o750
+    assert store.grow("pvc-1", 8 << 20, block=False) == 8 << 20
+    detach_all(str(tmp_path))
+    assert calls_of(devices) == ["grow_image"]
+
+
+def test_a_block_volume_is_never_formatted_and_keeps_its_content(
+    tmp_path: Path, devices: mock.Mock
+) -> None:
+    store = LocalStore(str(tmp_path))
+    image, link = Path(store.path("pvc-1", "image")), store.mount_point("pvc-1", block=True)
+    store.make("pvc-1", 4096, block=True, limited=True)
+    image.write_bytes(b"kept")
+    devices.attach_loop.return_value = "/dev/loop8"
+    store.make("pvc-1", 4096, block=True, limited=True)
+    assert (os.readlink(link), image.read_bytes()) == ("/dev/loop8", b"kept")
+    store.grow("pvc-1", 8192, block=True)
+    detach_all(str(tmp_path))
+    assert calls_of(devices) == ["attach_loop", "attach_loop", "grow_device", "detach_loops"]
+    store.leave("pvc-1")
+    assert not os.path.lexists(link)
+    assert calls_of(devices) == ["detach_loops"]
