@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from cluster.lab.chaos import stability
-from cluster.lab.chaos.stability import RequestStability, Sample, Window
+from cluster.lab.chaos.stability import RequestStability, Sample, Stability, Window
 
 WINDOW = Window(first_fault_s=0, faults_end_s=0, start_s=0, deadline_s=30, length_s=15)
 
@@ -59,3 +61,211 @@ def test_a_starved_host_explains_a_missing_response_but_not_a_wrong_one(
 def test_the_exact_test_agrees_with_counting() -> None:
     # Of the 252 ways to place 5 failures among 10 samples, 26 have at least 4 in the later half.
     assert stability.chance_of(4, 5, 1, 5) == pytest.approx(26 / 252)
+
+
+@pytest.mark.parametrize(
+    ("count", "total", "bounds"),
+    [
+        (0, 0, (0, 1)),
+        (0, 1, (0, 25 / 29)),
+        (50, 100, (0.37873, 0.62127)),
+        (1, 2, (0.06481, 0.93519)),
+    ],
+)
+def test_wilsons_interval(count: int, total: int, bounds: tuple[float, float]) -> None:
+    assert stability.share_bounds(count, total) == pytest.approx(bounds, abs=1e-5)
+
+
+LATER = Window(first_fault_s=90, faults_end_s=100, start_s=100, deadline_s=130, length_s=10)
+"""The faults do not end at 0, so that a time cannot pass for a duration."""
+QUICK = [Sample(50, 50.25)] * 50
+"""With this baseline, a response is slow if it takes more than 0.75 s."""
+
+
+def requests(*samples: Sample, baseline: list[Sample] = QUICK, **options: Any) -> RequestStability:
+    part = RequestStability(LATER, baseline, noun="probe", timeout_s=5, **options)
+    for sample in samples:
+        part.add(sample)
+        part.watched_until_s = sample.ended_s
+    return part
+
+
+def each_second(start_s: int, pattern: str, took_s: float = 0.25) -> list[Sample]:
+    """Return a success for each `.` of the pattern, and an error for each `x`."""
+    return [
+        Sample(at_s, at_s + took_s, "500" if symbol == "x" else "")
+        for at_s, symbol in enumerate(pattern, start_s)
+    ]
+
+
+def state_of(part: Stability, now_s: float | None = None) -> str:
+    stability.conclude([part], part.watched_until_s if now_s is None else now_s)
+    return part.state
+
+
+@pytest.mark.parametrize(
+    ("pattern", "needed_s"),
+    [
+        pytest.param("x" * 20, 10, id="the fault's own outage"),
+        pytest.param("....x", 10, id="an early relapse"),
+        pytest.param("." * 19 + "x", 19.25, id="a late relapse"),
+    ],
+)
+def test_a_window_is_as_long_as_the_unstable_period_before_it(
+    pattern: str, needed_s: float
+) -> None:
+    part = requests(*each_second(100, pattern + "..."))
+    since_s = 100 + len(pattern) - 0.75
+    part.watched_until_s = since_s + needed_s - 0.1
+    assert state_of(part) == "watching"
+    part.watched_until_s = since_s + needed_s
+    assert stability.conclude([part], part.watched_until_s) == since_s
+    counts = "0 of 3 probes failed, and 0 of 50 before the faults"
+    assert part.record() == {
+        "state": "stable",
+        "recoverySeconds": since_s - 100,
+        "stableSeconds": round(needed_s, 1),
+        "summary": f"stable for {needed_s:.0f} s ({counts})",
+        "excess": 1,
+    }
+
+
+@pytest.mark.parametrize(("relapse_s", "state"), [(200, "stable"), (200.1, "watching")])
+def test_a_window_starts_by_the_deadline_and_has_a_longest_length(
+    relapse_s: float, state: str
+) -> None:
+    part = Stability(replace(LATER, deadline_s=200))
+    part.disturb(relapse_s, is_relapse=True)
+    part.watched_until_s = relapse_s + stability.EXTENSION_MAX * LATER.length_s
+    assert state_of(part) == state
+
+
+def test_all_parts_must_be_stable_at_the_same_time() -> None:
+    early, late, failed = Stability(LATER), Stability(LATER), Stability(LATER)
+    failed.give_up("failed", "wrong", math.inf)
+    failed.give_up("unknown", "later")
+    late.disturb(105, is_relapse=False)
+    early.watched_until_s, late.watched_until_s = 114, 115
+    assert stability.conclude([early, late, failed], 115) is None
+    early.watched_until_s = 115
+    assert stability.conclude([early, late, failed], 115) == 105
+    assert failed.record() == {
+        "state": "failed",
+        "recoverySeconds": None,
+        "stableSeconds": 0,
+        "summary": "wrong",
+        "excess": None,
+    }
+
+
+def test_only_requests_that_began_in_the_window_are_its_evidence() -> None:
+    part = requests(Sample(99.9, 100.1), *each_second(100, ".."))
+    part.watched_until_s = 120
+    assert state_of(part) == "watching"
+    part.add(Sample(120, 120.1))
+    assert state_of(part) == "stable"
+
+
+@pytest.mark.parametrize(
+    ("pattern", "options", "last_disturbance"),
+    [
+        pytest.param(".x.", {}, 1, id="no error is tolerated"),
+        pytest.param("x..", {"allowed_share": 0.1}, 0, id="the fault's outage is never tolerated"),
+        pytest.param("." + "x" * 6, {"allowed_share": 0.1}, None, id="a burst"),
+        pytest.param("." + "x" * 7, {"allowed_share": 0.1}, 7, id="a longer burst"),
+        pytest.param("." + "x" * 7, {"allowed_share": 0.5}, 7, id="the allowance has a limit"),
+        pytest.param("." + "x" * 4, {"allowed_share": 0.01}, 4, id="a low allowance"),
+        pytest.param(".xxxxx" + "." * 46 + "x" * 6, {"allowed_share": 0.1}, None, id="it leaks"),
+        pytest.param(".xxx", {"baseline": [*QUICK, Sample(1, 1, "500")]}, None, id="as before"),
+    ],
+)
+def test_errors_disturb_only_beyond_their_tolerated_share(
+    pattern: str, options: dict[str, Any], last_disturbance: int | None
+) -> None:
+    part = requests(*each_second(100, pattern), **options)
+    assert part.since_s == (100 if last_disturbance is None else 100.25 + last_disturbance)
+
+
+@pytest.mark.parametrize(
+    ("samples", "options", "since_s"),
+    [
+        pytest.param([Sample(100, 103)], {}, 100, id="one stall"),
+        pytest.param([Sample(100, 103.5)], {}, 103.5, id="a longer stall"),
+        pytest.param([Sample(100, 103)] * 5, {}, 100, id="concurrent requests"),
+        pytest.param([Sample(99, 110)], {}, 100, id="it began during the fault"),
+        pytest.param([Sample(100, 110, is_timed=False)], {}, 100, id="not timed"),
+        pytest.param([Sample(100, 110)], {"allowed_latency_s": 10}, 100, id="allowed"),
+        pytest.param([Sample(100, 106)], {"baseline": [Sample(50, 52)]}, 100, id="thrice as slow"),
+        pytest.param([Sample(100, 107)], {"baseline": [Sample(50, 52)]}, 107, id="slower"),
+        pytest.param([Sample(100, 102), Sample(106, 108)], {}, 100, id="a third of the time"),
+        pytest.param([Sample(100, 102), Sample(102, 104.5)], {}, 104.5, id="all the time"),
+        pytest.param(
+            each_second(100, "." * 20, 0.5), {"baseline": [Sample(1, 1)]}, 100, id="margin"
+        ),
+    ],
+)
+def test_slow_responses_disturb_only_if_they_fill_much_of_the_time(
+    samples: list[Sample], options: dict[str, Any], since_s: float
+) -> None:
+    assert requests(*samples, **options).since_s == since_s
+
+
+@pytest.mark.parametrize(
+    ("samples", "now_s", "state"),
+    [
+        pytest.param(each_second(130, "x"), 130.25, "failed", id="it never responded"),
+        pytest.param(each_second(131, "x"), 131.25, "failed", id="its first probe is late"),
+        pytest.param([Sample(129, 130, "500")], 135, "watching", id="a response may yet come"),
+        pytest.param([Sample(129, 130, "500")], 135.1, "failed", id="no response has come"),
+        pytest.param(each_second(129, ".xxx"), 133, "failed", id="an outage over the deadline"),
+        pytest.param(each_second(129, ".xx"), 132, "watching", id="too few probes"),
+        pytest.param(each_second(120, "xxx......x."), 140, "watching", id="it has ended"),
+        pytest.param([], 210, "watching", id="silence"),
+        pytest.param([], 210.1, "unknown", id="endless silence"),
+    ],
+)
+def test_an_outage_fails_once_it_has_outlasted_the_deadline(
+    samples: list[Sample], now_s: float, state: str
+) -> None:
+    # This baseline is too short to show that a few errors are new.
+    assert state_of(requests(*samples, baseline=QUICK[:3]), now_s) == state
+
+
+def test_errors_that_return_after_the_deadline_fail_with_their_counts() -> None:
+    part = requests(*each_second(100, "." * 31 + "x." * 5), baseline=QUICK * 10)
+    assert state_of(part) == "failed"
+    assert (
+        part.problem
+        == "5 of 29 probes failed in the last 28 s, and 0 of 500 before the faults: 500"
+    )
+
+
+def test_late_errors_fail_only_if_their_share_is_certainly_above_the_allowed_one() -> None:
+    part = requests(*each_second(100, "." * 31 + "x" * 7 + "." * 9), allowed_share=0.1)
+    assert (part.since_s, state_of(part)) == (137.25, "failed")
+    part = requests(*each_second(100, "." * 31 + "x" * 7 + "." * 30), allowed_share=0.1)
+    assert state_of(part) == "unknown"
+
+
+def test_lasting_slowness_fails_with_its_factor() -> None:
+    part = requests(*(Sample(at_s, at_s + 3) for at_s in range(120, 133, 4)), Sample(133, 136))
+    assert (state_of(part), part.excess) == ("failed", 4)
+    assert part.problem == (
+        "5 of 5 probes were slow in the last 16 s: "
+        "they took up to 3 s, and at most 0.25 s before the faults"
+    )
+
+
+@pytest.mark.parametrize(
+    "slow",
+    [
+        pytest.param([Sample(120, 140)] * 2, id="two requests"),
+        pytest.param([Sample(133, 140)] * 3, id="a short period"),
+    ],
+)
+def test_one_late_stall_is_undecided_after_another_window(slow: list[Sample]) -> None:
+    part = requests(Sample(119, 119.1), *slow, *each_second(141, "..."))
+    assert state_of(part) == "watching"
+    part.watched_until_s = 150
+    assert state_of(part) == "unknown"
+    assert "probes were slow" in part.problem

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from dataclasses import replace
 
 import pytest
 
 from actors.tasks import alongside
+from cluster.lab.results import claims
 from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED, Claim, Counterexample, decide
 from cluster.lab.results.starvation import HostLoad, Sample
 
@@ -15,7 +17,7 @@ PROVED = Claim("it works", "3 writes were read back")
 
 
 @pytest.mark.parametrize(
-    ("claims", "verdict"),
+    ("checked", "verdict"),
     [
         ([], UNDECIDED),
         ([PROVED], PASSED),
@@ -24,8 +26,8 @@ PROVED = Claim("it works", "3 writes were read back")
         ([Claim("it recovers"), replace(PROVED, counterexamples=[Counterexample("lost")])], FAILED),
     ],
 )
-def test_a_claim_is_unproved_by_default(claims: list[Claim], verdict: str) -> None:
-    decision = decide(claims)
+def test_a_claim_is_unproved_by_default(checked: list[Claim], verdict: str) -> None:
+    decision = decide(checked)
     assert (decision["verdict"], bool(decision["reasons"])) == (verdict, verdict != PASSED)
 
 
@@ -60,3 +62,26 @@ def test_this_host_is_sampled_unless_excuses_are_off(
     host = HostLoad()
     asyncio.run(sample())
     assert [each.tasks_per_cpu > 0 for each in host.samples] == [True] * count
+
+
+@pytest.mark.parametrize(
+    ("measured", "limit", "unit", "state", "excesses"),
+    [
+        (2, 2, "s", "proved", []),
+        (None, 2, "s", "unproved", []),
+        (6, 2, "s", "refuted", [3]),
+        (6, 0, "s", "refuted", [math.inf]),
+        (6, 2, "errors", "refuted", [math.inf]),
+    ],
+)
+def test_a_slow_host_can_explain_only_an_objective_of_time(
+    measured: float | None, limit: float, unit: str, state: str, excesses: list[float]
+) -> None:
+    claim = claims.objective_claim(claims.objective("goal", measured, limit, unit))
+    assert (claim.state, [each.excess for each in claim.counterexamples]) == (state, excesses)
+
+
+def test_a_record_has_the_evidence_of_its_claim_or_says_that_there_is_none() -> None:
+    assert PROVED.record()["evidence"] == ["3 writes were read back"]
+    assert Claim("it works").record()["evidence"] == ["there is no evidence that it works"]
+    assert not claims.judgement([PROVED])["hasLoad"]
