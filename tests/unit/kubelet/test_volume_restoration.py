@@ -13,6 +13,7 @@ import pytest
 
 from actors import syscalls
 from cluster.engine.system import id_maps
+from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.backup.protocol import Import
 from cluster.kubelet.volumes.backup.restoring import Restoration
 from cluster.kubelet.volumes.backup.staging import StagedCopy
@@ -121,6 +122,30 @@ def test_the_files_of_a_killed_restore_do_not_enter_a_shared_volume(tmp_path: Pa
     os.makedirs(volume.data.with_name("incoming") / "data/partial")
     volume.restore()
     assert volume.files == {"file": "saved"}
+
+
+def test_a_file_system_gets_its_name_only_when_it_is_filled_synced_and_unmounted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def mount_image(_image: str, target: str) -> None:
+        steps.append("mount")
+        os.mkdir(f"{target}/lost+found")
+
+    def unmount(target: str) -> None:
+        if Path(target, "file").exists():
+            steps.append("unmount")
+            Path(target, "file").unlink()
+
+    volume = Volume(tmp_path, is_shared=False)
+    steps: list[str] = []
+    monkeypatch.setattr(mounting, "can_loop", lambda: True)
+    monkeypatch.setattr(mounting, "run", lambda program, *_: steps.append(program))
+    monkeypatch.setattr(mounting, "mount_image", mount_image)
+    monkeypatch.setattr(mounting, "unmount", unmount)
+    monkeypatch.setattr(syscalls, "syncfs", lambda _descriptor: steps.append("sync"))
+    volume.restore(file_system_bytes=8 << 20)
+    assert steps == ["mkfs.ext4", "mount", "sync", "unmount", "sync"]
+    assert os.listdir(volume.data.parent) == ["image"]
 
 
 @pytest.mark.needs("loop-devices", "mkfs.ext4")

@@ -350,3 +350,8 @@ def test_a_running_deletion_is_not_taken_for_an_interrupted_one(
     monkeypatch.setattr(host_cleanup, "end_pods", end_pods)
     shutdown.delete(clusters.create("one"), Progress())
     assert was_active == [True]
+
+
+def test_no_host_is_demoted_if_the_cluster_has_no_term(hosts: Hosts) -> None:
+    shutdown.delete(replace(on_three_hosts(), home=ONE.pin), Progress())
+    assert hosts.steps_on(TWO) == ["remove_cluster"]

@@ -122,13 +122,12 @@ def test_a_second_change_of_the_plan_waits_for_the_first() -> None:
     assert not intents.is_plan_locked(directory)
 
 
-def test_concurrent_operations_lose_no_intent() -> None:
+def test_the_file_of_intents_is_locked_while_it_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    def write_record(*_arguments: object) -> None:
+        was_locked.append(intents.is_active(directory, "file"))
+
     directory = clusters.create("one").folder
-    subjects = [str(number) for number in range(8)]
-
-    def record(subject: str) -> None:
-        intents.record(directory, Intent(Operation.MOVE, "", subject=subject))
-
-    with ThreadPoolExecutor(len(subjects)) as pool:
-        list(pool.map(record, subjects))
-    assert sorted(intents.subjects(directory, Operation.MOVE)) == subjects
+    was_locked: list[bool] = []
+    monkeypatch.setattr(state_files, "write_record", write_record)
+    intents.record(directory, Intent(Operation.MOVE, ""))
+    assert was_locked == [True]

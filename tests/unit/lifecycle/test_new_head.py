@@ -1,5 +1,6 @@
 """A new head starts the store only from what no late host can improve on."""
 
+import shutil
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
@@ -25,6 +26,7 @@ from cluster.lifecycle.progress import Event, Progress
         ("123", "423", [], Remains.STOPPED),
         ("123", "12", ["store-0"], Remains.STOPPED),
         ("123", "12", [], None),
+        ("23", "12", [], None),
         ("123", "1", ["store-0", "store-1"], None),
         ("121", "12", [], Remains.MINORITY),
         ("121", "42", [], Remains.MINORITY),
@@ -98,6 +100,9 @@ def test_a_new_head_waits_for_its_hosts_and_takes_the_newest_copy(ray: mock.Mock
     assert warnings == []
     ray.newest_copy.assert_called_once_with(cluster.folder, ALL_HOSTS, HEAD, complete=True)
     ray.disconnect.assert_called_once()
+    shutil.rmtree(cluster.folder)
+    clusters.remove_home_if_unused(clusters.home())
+    assert not clusters.home().exists(), "`down` removes a home that raykube has created"
 
 
 def test_a_new_head_waits_for_a_majority_of_the_store(ray: mock.Mock) -> None:

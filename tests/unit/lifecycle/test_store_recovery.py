@@ -337,3 +337,33 @@ def test_each_directory_is_read_on_its_own_host(monkeypatch: pytest.MonkeyPatch)
     assert problems == ["store-2: its host host-2 is not in the Ray cluster"]
     assert [*directories.export("store-1")] == [*directories.export("store-0")]
     assert asked == [other, other]
+
+
+def test_a_received_file_is_private_and_on_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fsync(descriptor: int) -> None:
+        path = Path(f"/proc/self/fd/{descriptor}").resolve()
+        synced.append(path.read_bytes() if path.is_file() else path.name)
+
+    synced: list[bytes | str] = []
+    monkeypatch.setattr(os, "fsync", fsync)
+    store_directories.receive(SystemDisk(), f"{tmp_path}/store-0", "", "data", 0, b"chunk")
+    assert synced[-2:] == [b"chunk", "store-0"]
+    assert (tmp_path / "store-0/data").stat().st_mode & 0o777 == 0o600
+
+
+def test_the_members_of_lost_hosts_are_rebuilt_on_the_remaining_one() -> None:
+    def locate_with_lost_hosts(spec: ClusterSpec, _hosts: Any) -> Directories:
+        members = compose.layout(spec, used).members
+        remote = {each.name: each.machine for each in members if each.machine.away}
+        return Directories(spec.path("store"), [each.name for each in members], remote)
+
+    used = [*HOSTS, *(Machine(f"127.0.0.{n}", "", str(n), {}, away=True) for n in (2, 3))]
+    cluster = founded()
+    write_log(cluster, "store-0", kept=1)
+    wipe(cluster, "store-1", "store-2")
+    recovered = store_recovery.rebuild(cluster, used, QUIET, locate_with_lost_hosts, live=HOSTS)
+    directories = locate_with_lost_hosts(recovered, used)
+    assert directories.remote == {}
+    assert {tuple(keys(recovered, member)) for member in directories.members} == {("kept",)}

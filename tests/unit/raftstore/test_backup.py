@@ -287,7 +287,7 @@ def test_an_edit_is_one_more_revision(tmp_path: pathlib.Path, bump: int) -> None
     assert new == old
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(10))
 def test_a_saved_backup_and_its_restored_directory_survive_a_power_cut(seed: int) -> None:
     disk, state = MemoryDisk(random.Random(seed)), filled()
     disk.make_folder("/backups")
@@ -295,6 +295,7 @@ def test_a_saved_backup_and_its_restored_directory_survive_a_power_cut(seed: int
     disk.open("/backups/one.db.part", create=True).write_at(0, b"x" * (1 << 20))
     asyncio.run(save(disk, "/backups/one.db", pieces(state)))
     disk.crash()
+    assert disk.list("/backups") == ["one.db"]
     restore(disk, "/backups/one.db", {"a": "/store/a"}, PEERS)
     disk.crash()
     assert survivors.inspect_directory(disk, "/store/a").damage == ""

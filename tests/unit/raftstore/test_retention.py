@@ -26,6 +26,7 @@ ORIGINS = {
     ("taken", "kept"),
     [
         ("good-2 good-3 good-4 good-5", "good-4 good-5"),
+        ("good-2-a good-2-b good-2-c", "good-2-b good-2-c"),
         ("good-2 good-3 alone-4 alone-5 alone-6", "good-2 good-3 alone-5 alone-6"),
         ("good-2 alone-3 alone-4 good-5", "good-2 alone-4 good-5"),
         ("good-2 alone-3 good-4 good-5", "good-4 good-5"),
@@ -42,7 +43,7 @@ def test_a_backup_expires_only_after_two_that_are_as_good(taken: str, kept: str)
     disk, paths = MemoryDisk(random.Random(0)), []
     disk.make_folder("/backups")
     for name in taken.split():
-        kind, revision = name.split("-")
+        kind, revision, *_ = name.split("-")
         head, _ = ReplicatedState().cut()
         head[:2] = int(revision), int(revision)
         paths.append(f"/backups/{name}")
