@@ -326,3 +326,12 @@ def test_a_stale_copy_is_forgotten_only_when_its_node_reports_its_deletion() -> 
         "c": node("c", report=Report("m0", State.DISCARDED)),
     }
     assert list(planning.without_discarded(volume(move), nodes).stale_copies) == ["c", "gone"]
+
+
+def test_pods_stop_when_one_volume_is_complete_and_the_other_has_caught_up() -> None:
+    second = changed(csi={"driver": local_volumes.DRIVER, "volumeHandle": "w"})
+    reports = {"v": Report("m1", State.COMPLETE), "w": Report("m1", State.CAUGHT_UP)}
+    target = node("b")
+    target["metadata"]["annotations"][volume_moves.REPORTS] = volume_moves.encode_all(reports)
+    group = Group([volume(RUNNING), second], [], [], Request())
+    assert planning.next_phase(RUNNING, group, node("a"), target, 100.0)[0] == Phase.STOPPING

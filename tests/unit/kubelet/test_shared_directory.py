@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from actors import state_files
 from cluster.engine import records
 from cluster.kubelet.volumes.shared_directory import SharedDirectory
 from cluster.machinery import shared_volumes
@@ -116,3 +117,17 @@ def test_only_pods_can_reach_the_files_of_a_new_volume(tmp_path: Path) -> None:
     create(tmp_path)
     names = ".raykube-id", "pvc-1", "pvc-1/data"
     assert [(tmp_path / name).stat().st_mode & 0o777 for name in names] == [0o755, 0o700, 0o777]
+
+
+def test_a_creation_and_a_deletion_are_on_disk_before_they_are_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    durable: dict[Path, list[str]] = {}
+    monkeypatch.setattr(
+        state_files, "sync", lambda path: durable.update({path: sorted(os.listdir(path))})
+    )
+    directory, location = create(tmp_path)
+    assert durable[tmp_path] == [".raykube-id", "pvc-1"]
+    assert [f"created-in-{location.directory_id}", "data"] in durable.values()
+    directory.delete(location)
+    assert durable[tmp_path] == [".raykube-id"]

@@ -551,3 +551,39 @@ def test_a_listing_that_the_target_cannot_store_is_refused(
     with pytest.raises(MoveFailed, match=text):
         copy.replica.begin_pass([directory, file._replace(**fields)], has_single_id=False)
     assert not os.listdir(copy.target)
+
+
+def test_a_file_that_shrinks_and_regains_its_content_is_copied_whole(copy: Copy) -> None:
+    (file := copy.data / "file").write_text("content")
+    copy.run_pass()
+    os.truncate(file, 3)
+    copy.run_pass(meanwhile=file.unlink)
+    file.write_text("content")
+    copy.finish()
+    assert (copy.target / "data/file").read_text() == "content"
+
+
+def test_blocks_that_have_not_changed_are_not_sent_again(copy: Copy) -> None:
+    for last_byte in (b"a", b"b"):
+        (copy.data / "file").write_bytes(b"x" * BLOCK_BYTES + b"y" * BLOCK_BYTES + last_byte)
+        copy.run_pass()
+    assert copy.sent_bytes == 1
+    (copy.data / "file").touch()
+    copy.run_pass()
+    assert copy.sent_bytes == 0
+
+
+@pytest.mark.parametrize(
+    ("files", "blocks", "lengths"),
+    [(129, 1, [128, 1]), (1, 1025, [1024, 1]), (3, 512, [1024, 512])],
+)
+def test_a_request_has_a_limited_size(
+    copy: Copy, files: int, blocks: int, lengths: list[int]
+) -> None:
+    for number in range(files):
+        with (copy.data / str(number)).open("wb") as file:
+            file.truncate(blocks * BLOCK_BYTES)
+    entries = [*reading.walk(str(copy.source), 0, is_final=False)]
+    outdated = copy.replica.begin_pass(entries, has_single_id=id_maps.available().is_single)
+    batches = copy.replica.batches(outdated)
+    assert [sum(each.length for each in batch) for batch in batches] == lengths

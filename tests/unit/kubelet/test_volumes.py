@@ -16,6 +16,7 @@ import pytest
 from bound_claims import BoundClaim, claim_volume
 from patience import eventually
 
+from actors import state_files
 from actors.state_files import DamagedFile
 from cluster.engine.interface.containers import Mount
 from cluster.engine.sandboxes import pod_directories
@@ -633,6 +634,7 @@ def test_a_block_volume_is_never_formatted_and_keeps_its_content(
     store = LocalStore(str(tmp_path))
     image, link = Path(store.path("pvc-1", "image")), store.mount_point("pvc-1", block=True)
     store.make("pvc-1", 4096, block=True, limited=True)
+    assert image.read_bytes() == bytes(4096)
     image.write_bytes(b"kept")
     devices.attach_loop.return_value = "/dev/loop8"
     store.make("pvc-1", 4096, block=True, limited=True)
@@ -640,6 +642,22 @@ def test_a_block_volume_is_never_formatted_and_keeps_its_content(
     store.grow("pvc-1", 8192, block=True)
     detach_all(str(tmp_path))
     assert calls_of(devices) == ["attach_loop", "attach_loop", "grow_device", "detach_loops"]
-    store.leave("pvc-1")
-    assert not os.path.lexists(link)
+    store.remove("pvc-1")
     assert calls_of(devices) == ["detach_loops"]
+
+
+def test_a_node_without_loop_devices_refuses_a_block_volume(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(mounting, "can_loop", lambda: False)
+    with pytest.raises(ConfigError, match="block volumes need"):
+        LocalStore(str(tmp_path)).make("pvc-1", 4096, block=True, limited=True)
+
+
+def test_a_volume_is_on_disk_before_the_marker_that_would_report_its_loss(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: list[str] = []
+    monkeypatch.setattr(state_files, "sync", lambda path, *_: synced.append(Path(path).name))
+    LocalStore(str(tmp_path)).make("pvc-1", 4096, block=False, limited=False)
+    assert synced.index("pvc-1") < synced.index("created-volumes")

@@ -7,6 +7,7 @@ import pathlib
 import random
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -301,3 +302,9 @@ def test_a_saved_backup_and_its_restored_directory_survive_a_power_cut(seed: int
     assert survivors.inspect_directory(disk, "/store/a").damage == ""
     head, *_ = survivors.export_directory(disk, "/store/a")
     assert head[0] == state.machine.store.revision
+
+
+def test_the_directory_that_gets_a_backup_is_synced(tmp_path: pathlib.Path) -> None:
+    disk = mock.Mock(wraps=SystemDisk())
+    asyncio.run(save(disk, str(tmp_path / "backup.db"), pieces(ReplicatedState())))
+    assert disk.mock_calls[-1] == mock.call.sync_folder(str(tmp_path))

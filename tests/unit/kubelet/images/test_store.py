@@ -361,3 +361,23 @@ def test_the_files_of_a_failed_pull_stay_for_its_retry(
     os.utime(path, (time.time() - 3600 * age_hours,) * 2)
     assert store.collect() == (0 if is_kept else 5)
     assert path.exists() == is_kept
+
+
+def test_an_image_without_layers_has_an_empty_root_that_any_user_can_enter(
+    made: Any, store: ImageStore, tmp_path: Path
+) -> None:
+    (image,) = packing.load(store, str(made.layout(tmp_path / "l", "empty:1")), "amd64")
+    for _ in range(2):
+        os.close(Roots(store).use(image))
+    [root] = Roots(store).layers(image)
+    assert (os.listdir(root), os.stat(root).st_mode & 0o777) == ([], 0o755)
+
+
+def test_a_starting_kubelet_keeps_the_tree_that_an_earlier_release_has_unpacked(
+    made: Any, store: ImageStore, tmp_path: Path
+) -> None:
+    folder = made.layout(tmp_path / "l", "app:1", made.tar_of(("a", b"1")))
+    (image,) = packing.load(store, str(folder), "amd64")
+    (tree := Roots(store).lock_path(image.image_id).with_name("fs")).mkdir(parents=True)
+    Roots(store).collect()
+    assert tree.exists()

@@ -176,7 +176,9 @@ def test_only_requests_that_began_in_the_window_are_its_evidence() -> None:
         pytest.param("." + "x" * 7, {"allowed_share": 0.5}, 7, id="the allowance has a limit"),
         pytest.param("." + "x" * 4, {"allowed_share": 0.01}, 4, id="a low allowance"),
         pytest.param(".xxxxx" + "." * 46 + "x" * 6, {"allowed_share": 0.1}, None, id="it leaks"),
-        pytest.param(".xxx", {"baseline": [*QUICK, Sample(1, 1, "500")]}, None, id="as before"),
+        pytest.param(
+            "." + "x" * 7, {"baseline": [*QUICK, Sample(1, 1, "500")]}, None, id="as before"
+        ),
     ],
 )
 def test_errors_disturb_only_beyond_their_tolerated_share(
@@ -240,11 +242,9 @@ def test_errors_that_return_after_the_deadline_fail_with_their_counts() -> None:
     )
 
 
-def test_late_errors_fail_only_if_their_share_is_certainly_above_the_allowed_one() -> None:
+def test_late_errors_fail_if_their_share_is_certainly_above_the_allowed_one() -> None:
     part = requests(*each_second(100, "." * 31 + "x" * 7 + "." * 9), allowed_share=0.1)
     assert (part.since_s, state_of(part)) == (137.25, "failed")
-    part = requests(*each_second(100, "." * 31 + "x" * 7 + "." * 30), allowed_share=0.1)
-    assert state_of(part) == "unknown"
 
 
 def test_lasting_slowness_fails_with_its_factor() -> None:
@@ -269,3 +269,16 @@ def test_one_late_stall_is_undecided_after_another_window(slow: list[Sample]) ->
     part.watched_until_s = 150
     assert state_of(part) == "unknown"
     assert "probes were slow" in part.problem
+
+
+def test_an_outage_is_reported_with_its_latest_error() -> None:
+    part = requests(Sample(129, 129.5, "refused"), Sample(130, 130.5, "500"))
+    assert (state_of(part), part.problem, part.excess) == ("failed", "500", math.inf)
+
+
+def test_a_few_late_errors_may_be_the_allowed_share() -> None:
+    """The errors exceed a burst, but their share of all recent probes can be the allowed one."""
+    part = requests(
+        *each_second(100, "." * 31 + "x" * 7 + "." * 30), baseline=QUICK * 20, allowed_share=0.1
+    )
+    assert state_of(part) == "unknown"
