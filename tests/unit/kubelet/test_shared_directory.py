@@ -131,3 +131,14 @@ def test_a_creation_and_a_deletion_are_on_disk_before_they_are_reported(
     assert [f"created-in-{location.directory_id}", "data"] in durable.values()
     directory.delete(location)
     assert durable[tmp_path] == [".raykube-id"]
+
+
+def test_a_node_that_loses_the_race_for_the_id_uses_the_winners(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def win_meanwhile(_path: Path) -> None:
+        (tmp_path / ".raykube-id").mkdir(exist_ok=True)
+        (tmp_path / ".raykube-id/winner").touch()
+
+    monkeypatch.setattr(state_files, "sync", win_meanwhile)
+    assert SharedDirectory(str(tmp_path)).ensure_id() == "winner"

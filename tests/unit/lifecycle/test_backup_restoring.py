@@ -232,3 +232,10 @@ def test_a_restore_waits_for_starting_nodes_but_not_for_dead_ones(
     restores.api.objects["pods"] = [pod("p", "a")]
     restores.restore()
     assert restores.places == {"a": "n2"}
+
+
+def test_a_shared_volume_goes_to_a_host_that_can_run_its_pods(restores: Restores) -> None:
+    restores.add(shared_volume("s", "gone"))
+    restores.api.objects["pods"] = [pod("p", "s", nodeSelector={local_volumes.HOSTNAME: "n2"})]
+    restores.restore()
+    assert restores.places == {"s": "n2"}

@@ -25,6 +25,7 @@ from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import host_cleanup
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
+from cluster.lifecycle.shutdown import FORCED_STOP_S, STOP_S
 
 ONE, TWO = Machine("10.1.0.1", "a", "1", {}), Machine("10.1.0.2", "b", "2", {})
 THREE = Machine("10.1.0.3", "c", "3", {})
@@ -355,3 +356,16 @@ def test_a_running_deletion_is_not_taken_for_an_interrupted_one(
 def test_no_host_is_demoted_if_the_cluster_has_no_term(hosts: Hosts) -> None:
     shutdown.delete(replace(on_three_hosts(), home=ONE.pin), Progress())
     assert hosts.steps_on(TWO) == ["remove_cluster"]
+
+
+@pytest.mark.parametrize(
+    ("force", "lost_daemon", "timeout_s"),
+    [(False, "", STOP_S), (True, "", FORCED_STOP_S), (False, "raylet", FORCED_STOP_S)],
+)
+def test_actors_get_less_time_with_force_or_without_rays_daemons(
+    monkeypatch: pytest.MonkeyPatch, force: bool, lost_daemon: str, timeout_s: float
+) -> None:
+    monkeypatch.setattr(shutdown.control, "call", call := mock.Mock())
+    monkeypatch.setattr(shutdown.ray_head, "lost_daemon", lambda _folder: lost_daemon)
+    shutdown.stop(clusters.create("one"), Progress(), force=force)
+    assert call.call_args.kwargs == {"timeout_s": timeout_s}

@@ -381,3 +381,8 @@ def test_a_starting_kubelet_keeps_the_tree_that_an_earlier_release_has_unpacked(
     (tree := Roots(store).lock_path(image.image_id).with_name("fs")).mkdir(parents=True)
     Roots(store).collect()
     assert tree.exists()
+
+
+def test_a_file_that_vanishes_during_a_collection_is_skipped(store: ImageStore) -> None:
+    os.symlink("renamed", store.path("blob.part"))
+    assert store.collect() == 0
