@@ -160,6 +160,8 @@ def _remove_statements(text: str, function: Function) -> Iterator[str]:
         is_call = isinstance(node, ast.Expr) and isinstance(node.value, ast.Call | ast.Await)
         if not (is_call or isinstance(node, ast.Raise)):
             continue
+        if "super()" in ast.unparse(node):  # Without it, the code would not fit its closure.
+            continue
         lines = text.splitlines(keepends=True)
         first = node.lineno - function.lineno
         last = node.end_lineno - function.lineno

@@ -174,13 +174,16 @@ def find_killer(
     assert code is not None
 
     def work() -> Iterator[set[str]]:
-        # A mutant may have stopped using a variable of its closure.
-        function.__code__ = code.replace(co_freevars=function.__code__.co_freevars)
+        function.__code__ = code
+        yield set()
         yield from _run(items)
 
     file.write_text(source)  # The tests' child processes import the mutant too.
     try:
         with _forked(work) as receive:
+            receive(
+                _BASELINE_TIMEOUT_S
+            )  # A mutant that cannot be applied must not count as killed.
             for item in items:
                 try:
                     if "failed" in receive(3 + 3 * baselines[item.nodeid].duration_s):
