@@ -267,3 +267,16 @@ def test_the_class_standard_waits_for_the_users_own_objects() -> None:
     assert reconcile(late_s, {CLASSES: [{"metadata": {"name": "standard"}}]}) == (None, False)
     own_volume = local_volume("a", "n1", storageClassName="standard")
     assert reconcile(late_s, {VOLUMES: [own_volume]}) == (None, False)
+
+
+def test_a_new_claim_is_protected_without_a_list_of_all_pods() -> None:
+    context = context_with({CLAIMS: [claim()]})
+    asyncio.run(protection.ClaimProtection(context).reconcile("n/p-v"))
+    assert meta.finalizers(context.client.update.call_args.args[1]) == [protection.CLAIM_FINALIZER]
+    context.client.list.assert_not_called()
+
+
+@pytest.mark.parametrize(("mode", "is_local"), [("ReadWriteOnce", True), ("ReadWriteMany", False)])
+def test_a_claim_for_several_nodes_gets_no_volume_of_one_node(mode: str, is_local: bool) -> None:
+    provisioner = LocalVolumeProvisioner(context_with({}))
+    assert provisioner.provisions(local_volumes.PROVISIONER, claim(accessModes=[mode])) is is_local

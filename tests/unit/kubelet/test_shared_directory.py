@@ -142,3 +142,12 @@ def test_a_node_that_loses_the_race_for_the_id_uses_the_winners(
 
     monkeypatch.setattr(state_files, "sync", win_meanwhile)
     assert SharedDirectory(str(tmp_path)).ensure_id() == "winner"
+    assert os.listdir(tmp_path) == [".raykube-id"]
+
+
+def test_a_volume_of_a_class_with_its_own_directory_is_not_sought_in_the_hosts() -> None:
+    for named, expected in (("/nfs", "/nfs/pvc-1/data"), ("", "/host/pvc-1/data")):
+        directory = SharedDirectory.of(Location("pvc-1", named), "/host")
+        assert directory.data_path("pvc-1") == Path(expected)
+    with pytest.raises(OSError, match="is not one of"):
+        directory.data_path("../pvc-1")

@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from actors import state_files
+from actors.process_metrics import open_files
 from cluster.engine.system import id_maps
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.local_store import LocalStore
@@ -587,3 +588,40 @@ def test_a_request_has_a_limited_size(
     outdated = copy.replica.begin_pass(entries, has_single_id=id_maps.available().is_single)
     batches = copy.replica.batches(outdated)
     assert [sum(each.length for each in batch) for batch in batches] == lengths
+
+
+def test_only_its_node_can_write_to_the_directory_of_a_volume(tmp_path: Path) -> None:
+    store = LocalStore(str(tmp_path))
+    store.make("made", 1 << 20, block=False, limited=False)
+    VolumeCopies(store).check_original("unused", was_listed=False)
+    VolumeCopies(store).begin_receiving("received", "m1")
+    (tmp_path / "expected").mkdir(0o755)  # The umask applies to all of these.
+    modes = {os.stat(store.path(handle)).st_mode for handle in store.held()}
+    assert modes == {(tmp_path / "expected").stat().st_mode}
+
+
+def test_a_read_only_volume_stays_read_only_when_its_copy_is_adopted(tmp_path: Path) -> None:
+    store = LocalStore(str(tmp_path))
+    copies = VolumeCopies(store)
+    Path(copies.begin_receiving("v", "m1"), "data").mkdir(0o500)
+    with killed_at(-1):
+        copies.adopt("v", "m1")
+    assert stat.S_IMODE(os.stat(store.path("v", "data")).st_mode) == 0o500
+
+
+def test_a_tree_that_a_pod_has_deleted_disappears_from_the_copy(copy: Copy) -> None:
+    (copy.data / "a/b").mkdir(parents=True)
+    copy.run_pass()
+    shutil.rmtree(copy.data / "a")
+    copy.finish()
+    assert os.listdir(copy.target / "data") == []
+
+
+def test_a_second_name_of_a_link_does_not_become_a_name_of_its_destination(copy: Copy) -> None:
+    (outside := copy.source.parent / "outside").write_text("of another pod")
+    (copy.data / "a").symlink_to(outside)
+    os.link(copy.data / "a", copy.data / "b", follow_symlinks=False)
+    (copy.data / "file").write_text("content")
+    copy.finish()
+    assert outside.stat().st_nlink == 1
+    assert str(copy.target / "data/file") not in open_files(Path("/proc/self"))

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from actors import syscalls
+from actors import state_files, syscalls
 from cluster.engine.system import id_maps
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.backup.protocol import Import
@@ -122,6 +122,32 @@ def test_the_files_of_a_killed_restore_do_not_enter_a_shared_volume(tmp_path: Pa
     os.makedirs(volume.data.with_name("incoming") / "data/partial")
     volume.restore()
     assert volume.files == {"file": "saved"}
+
+
+def test_a_shared_volume_is_on_disk_before_and_after_its_rename(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    volume = Volume(tmp_path, is_shared=True)
+    SharedDirectory(str(tmp_path)).create("pvc-1")
+    synced: list[tuple[str, list[str]]] = []
+    monkeypatch.setattr(
+        state_files, "sync", lambda path, *_: synced.append((path.name, os.listdir(volume.data)))
+    )
+    volume.restore()
+    assert synced == [("incoming", []), ("pvc-1", ["file"])]
+
+
+@pytest.mark.parametrize(("size_bytes", "can_loop"), [(0, True), (8 << 20, False)])
+def test_a_volume_is_a_directory_unless_it_was_a_file_system_and_can_be_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size_bytes: int, can_loop: bool
+) -> None:
+    unmounted: list[str] = []
+    monkeypatch.setattr(mounting, "can_loop", lambda: can_loop)
+    monkeypatch.setattr(mounting, "unmount", unmounted.append)
+    volume = Volume(tmp_path, is_shared=False)
+    volume.restore(file_system_bytes=size_bytes)
+    assert volume.files == {"file": "saved"}
+    assert unmounted[0].endswith("/incoming"), "a killed kubelet may have left a mount"
 
 
 def test_a_file_system_gets_its_name_only_when_it_is_filled_synced_and_unmounted(

@@ -626,10 +626,12 @@ def test_a_file_system_is_formatted_once_and_resized_only_while_unmounted(
     assert store.grow("pvc-1", 8 << 20, block=False) == 8 << 20
     detach_all(str(tmp_path))
     assert calls_of(devices) == ["grow_image"]
+    store.mount_again("pvc-1", f"{tmp_path}/second/place")
+    assert calls_of(devices) == ["mount_image"]
 
 
 def test_a_block_volume_is_never_formatted_and_keeps_its_content(
-    tmp_path: Path, devices: mock.Mock
+    tmp_path: Path, devices: mock.Mock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = LocalStore(str(tmp_path))
     image, link = Path(store.path("pvc-1", "image")), store.mount_point("pvc-1", block=True)
@@ -639,6 +641,9 @@ def test_a_block_volume_is_never_formatted_and_keeps_its_content(
     devices.attach_loop.return_value = "/dev/loop8"
     store.make("pvc-1", 4096, block=True, limited=True)
     assert (os.readlink(link), image.read_bytes()) == ("/dev/loop8", b"kept")
+    with monkeypatch.context() as patch:
+        patch.setattr(mounting, "formatted_bytes", lambda _image: 0)
+        assert store.lost() == [], "a block volume needs no file system"
     store.grow("pvc-1", 8192, block=True)
     detach_all(str(tmp_path))
     assert calls_of(devices) == ["attach_loop", "attach_loop", "grow_device", "detach_loops"]

@@ -64,6 +64,8 @@ def test_only_backups_that_complete_ones_of_the_same_store_supersede_are_deleted
     ]
     expired = {keep: {s.id for s in catalog.find_expired(every, "ours", keep)} for keep in (2, 4)}
     assert expired == {2: {"old", "interrupted"}, 4: {"interrupted"}}
+    after_a_failure = [*snapshots("partial", 1), *snapshots("new", 0)]
+    assert {s.id for s in catalog.find_expired(after_a_failure, "ours", 1)} == {"partial"}
 
 
 def test_a_manifest_with_a_missing_or_wrong_field_is_refused() -> None:

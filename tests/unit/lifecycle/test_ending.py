@@ -369,3 +369,15 @@ def test_actors_get_less_time_with_force_or_without_rays_daemons(
     monkeypatch.setattr(shutdown.ray_head, "lost_daemon", lambda _folder: lost_daemon)
     shutdown.stop(clusters.create("one"), Progress(), force=force)
     assert call.call_args.kwargs == {"timeout_s": timeout_s}
+
+
+@pytest.mark.usefixtures("hosts")
+@pytest.mark.parametrize(
+    ("force", "limit_s"), [(False, shutdown.ELSEWHERE_S), (True, shutdown.FORCED_ELSEWHERE_S)]
+)
+def test_other_hosts_get_less_time_with_force(
+    monkeypatch: pytest.MonkeyPatch, force: bool, limit_s: float
+) -> None:
+    monkeypatch.setattr(shutdown.timeouts, "within", within := mock.Mock(return_value=[]))
+    shutdown.stop(on_three_hosts(), Progress(), force=force)
+    assert within.call_args.args[0] == limit_s

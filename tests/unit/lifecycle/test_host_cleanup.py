@@ -68,10 +68,11 @@ def test_every_pod_gets_one_grace_period_when_its_cluster_stops(steps: list[obje
 def test_a_directory_is_removed_after_its_pods(
     steps: list[object], nodes: list[str] | None
 ) -> None:
+    clusters.create_home()
     folder = directory_with("nodes/node-0")
     host_cleanup.remove_cluster(folder, nodes)
     assert steps == [("reap", "node-0"), ("leave", "node-0"), ("remove files", "one")]
-    assert not os.path.exists(folder)
+    assert not clusters.home().exists()
     host_cleanup.remove_cluster(folder, nodes)
 
 

@@ -1,5 +1,6 @@
 """A new head starts the store only from what no late host can improve on."""
 
+import json
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -157,3 +158,13 @@ def test_a_new_head_gives_up_if_waiting_cannot_help(
     ray.connect.side_effect = [error, None]
     with pytest.raises(LifecycleError, match=str(error)):
         find(3, may_wait=may_wait)
+
+
+def test_a_minority_is_reported_if_the_former_head_had_most_members(ray: mock.Mock) -> None:
+    members = {f"store-{n}": [f"10.0.0.{host}:2380", ""] for n, host in enumerate((9, 9, 2))}
+    contents = ray.ask.return_value.contents | {
+        "store-members": json.dumps(members).encode(),
+        "ray-head": b"10.0.0.9:6379",
+    }
+    ray.ask.return_value = ray.ask.return_value._replace(contents=contents)
+    assert find(3, may_wait=False) is Remains.MINORITY

@@ -367,3 +367,19 @@ def test_the_members_of_lost_hosts_are_rebuilt_on_the_remaining_one() -> None:
     directories = locate_with_lost_hosts(recovered, used)
     assert directories.remote == {}
     assert {tuple(keys(recovered, member)) for member in directories.members} == {("kept",)}
+
+
+def test_every_rename_of_a_recovery_is_synced_and_the_old_directory_names_its_member(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = founded()
+    member_id = locate(cluster).identify(MAIN)["store-0"].member_id
+    wipe(cluster, "store-1", "store-2")
+    listings: list[set[str]] = []
+    monkeypatch.setattr(
+        SystemDisk, "sync_folder", lambda _disk, path: listings.append({*os.listdir(path)})
+    )
+    rebuild(cluster)
+    # The staged directories must be on disk before the spec names their store.
+    assert {".staging", "store-0", *(f"store-{n}.recovered" for n in range(3))} in listings
+    assert listings[-1] == {"store-0", "store-1", "store-2", f"store-0.replaced-{member_id}-1"}

@@ -286,6 +286,13 @@ def test_a_moved_member_restarts_on_its_new_host(scripted: ScriptedStore) -> Non
     assert scripted.requests == [messages.Replace(spec, IDENTITY)]
 
 
+def test_a_replacement_shows_how_far_the_learner_has_come(scripted: ScriptedStore) -> None:
+    scripted.reported_id = 0
+    progress = mock.MagicMock()
+    store_replace.rebuild(scripted.cluster, "store-0", 3600, progress)
+    progress.detail.assert_called_with("at entry 0")
+
+
 def test_a_member_of_this_store_is_not_replaced_as_a_foreign_one(scripted: ScriptedStore) -> None:
     scripted.reported_id = 2
     assert not scripted.replace(if_foreign=True)

@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from actors.process_metrics import open_files
 from actors.seams.disk import File, SystemDisk
 from actors.simulation.disk import MemoryDisk
 from raftstore import passwords, survivors, wire
@@ -308,3 +309,11 @@ def test_the_directory_that_gets_a_backup_is_synced(tmp_path: pathlib.Path) -> N
     disk = mock.Mock(wraps=SystemDisk())
     asyncio.run(save(disk, str(tmp_path / "backup.db"), pieces(ReplicatedState())))
     assert disk.mock_calls[-1] == mock.call.sync_folder(str(tmp_path))
+    restore(disk, str(tmp_path / "backup.db"), {"a": f"{tmp_path}/new/a"}, PEERS)
+    assert disk.mock_calls[-1] == mock.call.sync_folder(f"{tmp_path}/new")
+
+
+def test_a_save_and_a_restore_close_the_backup(tmp_path: pathlib.Path) -> None:
+    path, _ = saved(tmp_path, filled())
+    restored(tmp_path, path)
+    assert path not in open_files(pathlib.Path("/proc/self"))

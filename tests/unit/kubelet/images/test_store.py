@@ -301,6 +301,7 @@ def test_a_leased_blob_is_collected_only_after_its_lease(
         assert (store.has(leased), store.has(other)) == (True, leases_all)
     store.collect()
     assert (store.has(leased), store.has(other)) == (False, False)
+    assert [*Path(store.folder).glob("leases/*")] == []
 
 
 def test_a_container_keeps_the_layers_of_an_image_that_has_lost_its_name(

@@ -282,3 +282,24 @@ def test_a_few_late_errors_may_be_the_allowed_share() -> None:
         *each_second(100, "." * 31 + "x" * 7 + "." * 30), baseline=QUICK * 20, allowed_share=0.1
     )
     assert state_of(part) == "unknown"
+
+
+def test_a_relapse_is_judged_by_its_window_and_named_after_its_usual_error() -> None:
+    quick = [Sample(120 + n / 10, 120 + n / 10) for n in range(101)]
+    errors = [Sample(130.05, 130.05, problem) for problem in ("reset", "500", "500")]
+    part = requests(*quick, *errors, Sample(130.1, 130.1), baseline=QUICK * 100)
+    assert state_of(part) == "failed"
+    assert part.problem.startswith("3 of 104 probes failed in the last 10 s")
+    assert part.problem.endswith(": 500")
+
+
+def test_frequent_quick_responses_do_not_hide_slow_ones() -> None:
+    quick = [Sample(102 + n / 10, 102.01 + n / 10) for n in range(15)]
+    assert requests(Sample(100, 102), *quick, Sample(102, 104.5)).since_s == 104.5
+
+
+@pytest.mark.parametrize(("start_s", "state"), [(129.5, "failed"), (130.5, "watching")])
+def test_three_slow_responses_fail_if_they_fill_more_than_half_of_the_time(
+    start_s: float, state: str
+) -> None:
+    assert state_of(requests(Sample(120, 120.1), *[Sample(start_s, 140)] * 3)) == state

@@ -135,6 +135,7 @@ STABILITY = {"summary": "still failing", "stableSeconds": 0}
         ({"heldAtEnd": False, "stability": STABILITY | {"excess": None}}, "failing", math.inf),
         ({"objectives": [goal(96, 99, "%")]}, "has a goal of 96 % (limit: 99 %)", 4),
         ({"objectives": [goal(0, 50, "%")]}, "has a goal of 0 %", 2),
+        ({"objectives": [goal(99, 100, "%")]}, "(limit: 100 %)", pytest.approx(1e9)),
         ({"objectives": [goal(3, 2, "s")]}, "has a goal of 3 s (limit: 2 s)", 1.5),
     ],
 )
@@ -154,6 +155,7 @@ def test_a_failure_of_a_check_says_how_slow_a_host_would_explain_it(
     ("fields", "excess"),
     [
         ({"stopped": "aborted"}, 1),
+        ({"whole_after_s": None}, 1),
         ({"unsettled": ["web is not ready"]}, 1),
         ({"workloads": ["a pod was bound twice"]}, math.inf),
     ],
@@ -162,7 +164,8 @@ def test_a_slow_host_can_explain_a_wait_but_not_a_violation(
     fields: dict[str, Any], excess: float
 ) -> None:
     host = Host()
-    judge(host=host, **fields)
+    # Without an application, a slow recovery of the components is the run's own failure.
+    judge(replace(UNLOADED, faults=()), host=host, **fields)
     assert [each.excess for each in host.failures] == [excess]
 
 
@@ -231,6 +234,7 @@ def test_the_evidence_of_a_check_includes_its_stable_window(
 
 FLAKY = {"outages": [outage(at_s, 0.1) for at_s in range(5)], "limitSeconds": 9, "failures": 5}
 SLOW = {"checks": [check(**TOO_LONG)], "has_prepared_volumes": True}
+IDLE = {"claims": [], "timeline": []}
 SAVED = {disk_faults.SAVED: 1}
 
 
@@ -249,6 +253,10 @@ SAVED = {disk_faults.SAVED: 1}
         (SLOW | {"checks": [check(limitSeconds=2)]}, ""),
         ({"faults": [fault(evidence=SAVED)]}, "had nothing to discard"),
         ({"faults": [fault(evidence=SAVED | {disk_faults.DISCARDED: 1})]}, ""),
+        (
+            {"faults": [fault(action="KillContainer")] * 2, "histories": [IDLE]},
+            "no operation failed",
+        ),
         ({"lives": PodLives(retried=["web"])}, "failed to start at first"),
         (
             {
