@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import glob
 import hashlib
 import importlib
 import json
@@ -29,6 +30,7 @@ from mutation.mutants import Mutant, find_code, first_line
 
 _TEST_FILES = Path("/tmp/tests")
 _BASELINE_TIMEOUT_S = 300.0
+_POLL_S = 0.25
 PYTEST_OPTIONS = (
     "-qq",
     "--tb=no",
@@ -55,10 +57,23 @@ def _digest(path: str) -> str:
     return hashlib.sha256(Path(path).read_bytes()).hexdigest()
 
 
-def _unstarved_time(pid: int) -> float:
-    """Return a clock that stops while a process waits for a CPU, so that load kills no mutant."""
-    waited_ns = int(Path(f"/proc/{pid}/schedstat").read_text().split()[1])
+def _unstarved_time() -> float:
+    """Return a clock that stops while this thread waits for a CPU."""
+    waited_ns = int(Path("/proc/thread-self/schedstat").read_text().split()[1])
     return time.monotonic() - waited_ns / 1e9
+
+
+def _activity() -> tuple[float, bool]:
+    """Return the CPU time of the sandbox's other threads, and whether any of them could run."""
+    cpu_s = 0.0
+    is_runnable = False
+    for thread in glob.glob("/proc/[0-9]*/task/*"):
+        if thread.startswith(f"/proc/{os.getpid()}/"):
+            continue
+        with contextlib.suppress(OSError):  # The thread has exited.
+            cpu_s += int(Path(thread, "schedstat").read_text().split()[0]) / 1e9
+            is_runnable |= b"State:\tR" in Path(thread, "status").read_bytes()
+    return cpu_s, is_runnable
 
 
 @contextlib.contextmanager
@@ -80,12 +95,14 @@ def _forked(work: Callable[[], Iterator[Any]]) -> Iterator[Callable[[float], Any
     writer.close()
 
     def receive(timeout_s: float) -> Any:
-        deadline_s = _unstarved_time(pid) + timeout_s
-        # The kernel counts a wait only when it is over, so one reading is not enough.
-        overdue = 0
-        while not reader.poll(0.5):
-            overdue = overdue + 1 if _unstarved_time(pid) > deadline_s else 0
-            if overdue > 4:
+        used_s = 0.0
+        cpu_s, _ = _activity()
+        while not reader.poll(_POLL_S):
+            previous_cpu_s = cpu_s
+            cpu_s, is_runnable = _activity()
+            # Waiting for a CPU does not count, or a busy host would kill mutants.
+            used_s += max(0.0, cpu_s - previous_cpu_s) if is_runnable else _POLL_S
+            if used_s > timeout_s:
                 raise TimeoutError
         return reader.recv()
 
@@ -130,9 +147,9 @@ def _trace(items: Sequence[pytest.Item], paths: list[str]) -> Iterator[dict[str,
     baselines = {}
     for item in items:
         tracer.switch_context(item.nodeid)
-        started_s = _unstarved_time(os.getpid())
+        started_s = _unstarved_time()
         has_passed = next(outcomes) == {"passed"}
-        duration_s = _unstarved_time(os.getpid()) - started_s
+        duration_s = _unstarved_time() - started_s
         digests = {item.location[0]: _digest(item.location[0])}
         baselines[item.nodeid] = Baseline(has_passed, duration_s, {}, digests)
     tracer.stop()
