@@ -452,6 +452,8 @@ def test_a_volume_is_not_sealed_while_anything_can_write_to_it(
         VolumeCopies(store).seal("v", Transfer(Role.SEND, "m1", 1))
     assert not VolumeCopies(store).is_sealed("v", "m1")
     assert unmounted == [store.path("v", "mount")]
+    if user == "loop_devices":
+        assert not os.path.exists(store.path("v", "mount")), "other namespaces would keep it"
 
 
 def test_a_move_id_cannot_name_another_file(tmp_path: Path) -> None:
@@ -625,3 +627,10 @@ def test_a_second_name_of_a_link_does_not_become_a_name_of_its_destination(copy:
     copy.finish()
     assert outside.stat().st_nlink == 1
     assert str(copy.target / "data/file") not in open_files(Path("/proc/self"))
+
+
+def test_a_block_that_gets_the_former_content_of_its_neighbour_is_copied(copy: Copy) -> None:
+    for blocks in ("xy", "zy", "zx"):
+        (copy.data / "file").write_text("".join(each * BLOCK_BYTES for each in blocks))
+        copy.run_pass()
+    assert (copy.target / "data/file").read_bytes() == (copy.data / "file").read_bytes()
