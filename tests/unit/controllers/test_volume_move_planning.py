@@ -335,3 +335,8 @@ def test_pods_stop_when_one_volume_is_complete_and_the_other_has_caught_up() -> 
     target["metadata"]["annotations"][volume_moves.REPORTS] = volume_moves.encode_all(reports)
     group = Group([volume(RUNNING), second], [], [], Request())
     assert planning.next_phase(RUNNING, group, node("a"), target, 100.0)[0] == Phase.STOPPING
+
+
+def test_a_replacement_pod_does_not_delay_the_move_that_it_waits_for() -> None:
+    stopping = replace(RUNNING, phase=Phase.STOPPING)
+    assert phase_of(stopping, Report("m1", State.COMPLETE), pod("replacement", "")) == Phase.MOVED

@@ -141,7 +141,7 @@ def test_only_actors_that_write_this_clusters_logs_are_killed(
         logs.mkdir(parents=True, exist_ok=True)
         with (logs / "node-0.log").open("ab") as log:
             # With this title, Python cannot find its library by itself.
-            environment = {"PYTHONHOME": sys.base_prefix}
+            environment = os.environ | {"PYTHONHOME": sys.base_prefix}
             command = [title, "-S", "-c", "import time; time.sleep(600)"]
             processes.append(
                 subprocess.Popen(command, executable=sys.executable, stdout=log, env=environment)
