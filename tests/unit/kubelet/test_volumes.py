@@ -581,7 +581,7 @@ def test_a_volume_that_is_a_directory_stays_one_when_its_node_gains_loop_devices
 
 @pytest.fixture
 def devices(monkeypatch: pytest.MonkeyPatch) -> mock.Mock:
-    """Stand in for the programs that manage loop devices, which most hosts of tests lack."""
+    """Replace the programs that manage loop devices, which most hosts of tests lack."""
     devices = mock.Mock()
     mounted: set[str] = set()
 

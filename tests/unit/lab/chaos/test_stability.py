@@ -221,7 +221,7 @@ def test_slow_responses_disturb_only_if_they_fill_much_of_the_time(
         pytest.param([Sample(129, 130, "500")], 135.1, "failed", id="no response has come"),
         pytest.param(each_second(129, ".xxx"), 133, "failed", id="an outage over the deadline"),
         pytest.param(each_second(129, ".xx"), 132, "watching", id="too few probes"),
-        pytest.param(each_second(120, "xxx......x."), 140, "watching", id="it has ended"),
+        pytest.param(each_second(120, "xxx......x."), 140, "watching", id="it is over"),
         pytest.param([], 210, "watching", id="silence"),
         pytest.param([], 210.1, "unknown", id="endless silence"),
     ],
