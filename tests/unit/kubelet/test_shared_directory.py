@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from actors import state_files
 from cluster.engine import records
 from cluster.kubelet.volumes.shared_directory import SharedDirectory
 from cluster.machinery import shared_volumes
@@ -96,3 +97,57 @@ def test_malformed_requests_are_ignored() -> None:
     annotations = {f"{shared_volumes.REQUEST_PREFIX}{n}": text for n, text in enumerate(texts)}
     requests = shared_volumes.requests_of({"metadata": {"annotations": annotations}})
     assert list(requests.values()) == [request]
+
+
+@pytest.mark.parametrize("path", ["share", "/share/../etc"])
+def test_a_shared_directory_needs_a_plain_absolute_path(path: str) -> None:
+    with pytest.raises(OSError, match="must be an absolute path"):
+        SharedDirectory(path)
+
+
+def test_a_file_system_that_is_not_mounted_is_not_taken_for_an_empty_one(tmp_path: Path) -> None:
+    directory, location = create(tmp_path / "share")
+    (tmp_path / "share").rename(tmp_path / "unmounted")
+    for action in (directory.verify, directory.delete, lambda _: directory.ensure_id()):
+        with pytest.raises(OSError, match="does not exist on this host"):
+            action(location)
+
+
+def test_only_pods_can_reach_the_files_of_a_new_volume(tmp_path: Path) -> None:
+    create(tmp_path)
+    names = ".raykube-id", "pvc-1", "pvc-1/data"
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in names] == [0o755, 0o700, 0o777]
+
+
+def test_a_creation_and_a_deletion_are_on_disk_before_they_are_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    durable: dict[Path, list[str]] = {}
+    monkeypatch.setattr(
+        state_files, "sync", lambda path: durable.update({path: sorted(os.listdir(path))})
+    )
+    directory, location = create(tmp_path)
+    assert durable[tmp_path] == [".raykube-id", "pvc-1"]
+    assert [f"created-in-{location.directory_id}", "data"] in durable.values()
+    directory.delete(location)
+    assert durable[tmp_path] == [".raykube-id"]
+
+
+def test_a_node_that_loses_the_race_for_the_id_uses_the_winners(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def win_meanwhile(_path: Path) -> None:
+        (tmp_path / ".raykube-id").mkdir(exist_ok=True)
+        (tmp_path / ".raykube-id/winner").touch()
+
+    monkeypatch.setattr(state_files, "sync", win_meanwhile)
+    assert SharedDirectory(str(tmp_path)).ensure_id() == "winner"
+    assert os.listdir(tmp_path) == [".raykube-id"]
+
+
+def test_a_volume_of_a_class_with_its_own_directory_is_not_sought_in_the_hosts() -> None:
+    for named, expected in (("/nfs", "/nfs/pvc-1/data"), ("", "/host/pvc-1/data")):
+        directory = SharedDirectory.of(Location("pvc-1", named), "/host")
+        assert directory.data_path("pvc-1") == Path(expected)
+    with pytest.raises(OSError, match="is not one of"):
+        directory.data_path("../pvc-1")

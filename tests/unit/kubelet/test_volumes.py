@@ -16,6 +16,7 @@ import pytest
 from bound_claims import BoundClaim, claim_volume
 from patience import eventually
 
+from actors import state_files
 from actors.state_files import DamagedFile
 from cluster.engine.interface.containers import Mount
 from cluster.engine.sandboxes import pod_directories
@@ -563,3 +564,105 @@ def test_a_volume_inside_a_projected_volume_keeps_its_mount_point(manager: Volum
     set_up(manager, obj)
     assert "new" in Path(outer.source, "labels").read_text()
     assert Path(outer.source, "a/b").is_dir()
+
+
+def test_a_volume_that_is_a_directory_stays_one_when_its_node_gains_loop_devices(
+    tmp_path: Path,
+) -> None:
+    store = LocalStore(str(tmp_path))
+    store.make("pvc-1", 1 << 20, block=False, limited=False)
+    place = Path(store.mount_point("pvc-1", block=False))
+    assert stat.S_IMODE(place.stat().st_mode) == 0o777
+    (place / "file").write_text("kept")
+    place.chmod(0o750)
+    store.make("pvc-1", 1 << 20, block=False, limited=True)
+    assert ((place / "file").read_text(), stat.S_IMODE(place.stat().st_mode)) == ("kept", 0o750)
+
+
+@pytest.fixture
+def devices(monkeypatch: pytest.MonkeyPatch) -> mock.Mock:
+    """Replace the programs that manage loop devices, which most hosts of tests lack."""
+    devices = mock.Mock()
+    mounted: set[str] = set()
+
+    def mount_image(_image: str, target: str) -> None:
+        mounted.add(target)
+        Path(target, "lost+found").mkdir(exist_ok=True)
+
+    devices.mount_image.side_effect = mount_image
+    devices.attach_loop.return_value = "/dev/loop7"
+    for name in ("run", "mount_image", "attach_loop", "detach_loops", "grow_image", "grow_device"):
+        monkeypatch.setattr(mounting, name, getattr(devices, name))
+    monkeypatch.setattr(mounting, "can_loop", lambda: True)
+    monkeypatch.setattr(mounting, "formatted_bytes", os.path.getsize)
+    monkeypatch.setattr(mounting, "is_mounted", mounted.__contains__)
+    monkeypatch.setattr(mounting, "unmount", mounted.discard)
+    return devices
+
+
+def calls_of(devices: mock.Mock) -> list[str]:
+    names = [name for name, _, _ in devices.mock_calls]
+    devices.reset_mock()
+    return names
+
+
+def test_a_file_system_is_formatted_once_and_resized_only_while_unmounted(
+    tmp_path: Path, devices: mock.Mock
+) -> None:
+    store = LocalStore(str(tmp_path))
+    make = partial(store.make, "pvc-1", 8 << 20, block=False, limited=True)
+    place = Path(store.mount_point("pvc-1", block=False))
+    make()
+    assert calls_of(devices) == ["run", "grow_image", "mount_image"]
+    assert (os.listdir(place), stat.S_IMODE(place.stat().st_mode)) == ([], 0o777)
+    make()
+    assert calls_of(devices) == []
+    (place / "file").touch()
+    place.chmod(0o750)
+    store.leave("pvc-1")
+    make()
+    assert calls_of(devices) == ["grow_image", "mount_image"]
+    assert stat.S_IMODE(place.stat().st_mode) == 0o750
+    assert store.grow("pvc-1", 8 << 20, block=False) == 8 << 20
+    detach_all(str(tmp_path))
+    assert calls_of(devices) == ["grow_image"]
+    store.mount_again("pvc-1", f"{tmp_path}/second/place")
+    assert calls_of(devices) == ["mount_image"]
+
+
+def test_a_block_volume_is_never_formatted_and_keeps_its_content(
+    tmp_path: Path, devices: mock.Mock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = LocalStore(str(tmp_path))
+    image, link = Path(store.path("pvc-1", "image")), store.mount_point("pvc-1", block=True)
+    store.make("pvc-1", 4096, block=True, limited=True)
+    assert image.read_bytes() == bytes(4096)
+    image.write_bytes(b"kept")
+    devices.attach_loop.return_value = "/dev/loop8"
+    store.make("pvc-1", 4096, block=True, limited=True)
+    assert (os.readlink(link), image.read_bytes()) == ("/dev/loop8", b"kept")
+    with monkeypatch.context() as patch:
+        patch.setattr(mounting, "formatted_bytes", lambda _image: 0)
+        assert store.lost() == [], "a block volume needs no file system"
+    store.grow("pvc-1", 8192, block=True)
+    detach_all(str(tmp_path))
+    assert calls_of(devices) == ["attach_loop", "attach_loop", "grow_device", "detach_loops"]
+    store.remove("pvc-1")
+    assert calls_of(devices) == ["detach_loops"]
+
+
+def test_a_node_without_loop_devices_refuses_a_block_volume(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(mounting, "can_loop", lambda: False)
+    with pytest.raises(ConfigError, match="block volumes need"):
+        LocalStore(str(tmp_path)).make("pvc-1", 4096, block=True, limited=True)
+
+
+def test_a_volume_is_on_disk_before_the_marker_that_would_report_its_loss(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: list[str] = []
+    monkeypatch.setattr(state_files, "sync", lambda path, *_: synced.append(Path(path).name))
+    LocalStore(str(tmp_path)).make("pvc-1", 4096, block=False, limited=False)
+    assert synced.index("pvc-1") < synced.index("created-volumes")

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import pathlib
+import random
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from actors.process_metrics import open_files
 from actors.seams.disk import File, SystemDisk
-from raftstore import passwords, wire
+from actors.simulation.disk import MemoryDisk
+from raftstore import passwords, survivors, wire
 from raftstore.backup import records
 from raftstore.backup.file import Backup
 from raftstore.backup.records import InvalidBackup
@@ -283,3 +287,33 @@ def test_an_edit_is_one_more_revision(tmp_path: pathlib.Path, bump: int) -> None
     first = old.pop(b"k0")
     assert new.pop(b"k0")[1:5] == (b"v49!", first.create_revision, revision, first.version + 1)
     assert new == old
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_saved_backup_and_its_restored_directory_survive_a_power_cut(seed: int) -> None:
+    disk, state = MemoryDisk(random.Random(seed)), filled()
+    disk.make_folder("/backups")
+    # An interrupted save has left a longer file.
+    disk.open("/backups/one.db.part", create=True).write_at(0, b"x" * (1 << 20))
+    asyncio.run(save(disk, "/backups/one.db", pieces(state)))
+    disk.crash()
+    assert disk.list("/backups") == ["one.db"]
+    restore(disk, "/backups/one.db", {"a": "/store/a"}, PEERS)
+    disk.crash()
+    assert survivors.inspect_directory(disk, "/store/a").damage == ""
+    head, *_ = survivors.export_directory(disk, "/store/a")
+    assert head[0] == state.machine.store.revision
+
+
+def test_the_directory_that_gets_a_backup_is_synced(tmp_path: pathlib.Path) -> None:
+    disk = mock.Mock(wraps=SystemDisk())
+    asyncio.run(save(disk, str(tmp_path / "backup.db"), pieces(ReplicatedState())))
+    assert disk.mock_calls[-1] == mock.call.sync_folder(str(tmp_path))
+    restore(disk, str(tmp_path / "backup.db"), {"a": f"{tmp_path}/new/a"}, PEERS)
+    assert disk.mock_calls[-1] == mock.call.sync_folder(f"{tmp_path}/new")
+
+
+def test_a_save_and_a_restore_close_the_backup(tmp_path: pathlib.Path) -> None:
+    path, _ = saved(tmp_path, filled())
+    restored(tmp_path, path)
+    assert path not in open_files(pathlib.Path("/proc/self"))
