@@ -33,5 +33,5 @@ def main() -> None:
         os.waitpid(tracer_pid, 0)
         sys.exit(1 if status else 0)
     linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
-    linux.install_seccomp_filter(filters.for_users(id_calls.HANDLERS))
+    linux.install_seccomp_filter(filters.for_users(id_calls.HANDLERS, traces_fstat=False))
     os._exit(0 if os.getresuid() == (_USER,) * 3 else 1)

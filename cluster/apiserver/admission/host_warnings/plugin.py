@@ -50,7 +50,7 @@ class HostWarnings:
             return
         resource = review.resource.group_resource
         if resource == "pods" and review.old is not None:
-            old, new = meta.annotations(review.old), meta.annotations(review.new)
+            old, new = _annotations_of(review.old), _annotations_of(review.new)
             for gap in pod_annotations.check_change(old, new):
                 review.warn(str(gap.below("metadata")))
         if not _is_relevant(review, review.new):
@@ -81,7 +81,7 @@ class HostWarnings:
         template = obj
         for step in _TEMPLATES[resource]:
             template = template.get(step) or {}
-        for gap in pod_annotations.check((template.get("metadata") or {}).get("annotations") or {}):
+        for gap in pod_annotations.check(_annotations_of(template)):
             yield gap.below(".".join([*_TEMPLATES[resource], "metadata"]))
         pod_spec = template.get("spec") or {}
         is_daemon = resource == "daemonsets.apps"
@@ -127,6 +127,10 @@ class HostWarnings:
         volumes = (entry.decode() for entry in free)
         static = (each for each in volumes if not local_volumes.is_local(each))
         return any(volume_matching.class_of(each) == class_name for each in static)
+
+
+def _annotations_of(obj: Object) -> Object:
+    return (obj.get("metadata") or {}).get("annotations") or {}
 
 
 def _is_relevant(review: Review, new: Object) -> bool:
