@@ -36,7 +36,8 @@ _LOAD, _EQUAL, _AT_LEAST, _RETURN = 0x20, 0x15, 0x35, 0x06
 _ALLOW, _NOTIFY, _ERRNO = 0x7FFF0000, 0x7FC00000, 0x50000
 _PR_SET_DUMPABLE, _PR_SET_NO_NEW_PRIVS = 4, 38
 _SET_MODE_FILTER, _SPEC_ALLOW, _NEW_LISTENER, _WAIT_KILLABLE_RECV = 1, 4, 8, 32
-_INET_ADDRESS_BYTES, _UNIX_ADDRESS_BYTES_MAX = (16, 24, 28), 110
+INET_ADDRESS_BYTES = 16, 24, 28
+_UNIX_ADDRESS_BYTES_MAX = 110
 _libc = ctypes.CDLL(None, use_errno=True)
 
 _Line = str | tuple[int, int, str, str]
@@ -113,7 +114,7 @@ def _checks() -> Iterator[_Line]:
     yield from _jump_if((socket.AF_INET, socket.AF_INET6, socket.AF_UNIX), "notify")
     yield _return(_ALLOW)
     # The length identifies most Unix sockets that have been moved to another descriptor.
-    yield from ("address", _argument(2), *_jump_if(_INET_ADDRESS_BYTES, "unless unix"))
+    yield from ("address", _argument(2), *_jump_if(INET_ADDRESS_BYTES, "unless unix"))
     yield _AT_LEAST, _UNIX_ADDRESS_BYTES_MAX + 1, "unless unix", "allow"
     yield from ("optional address", _argument(4), (_EQUAL, 0, "", "unless unix"))
     yield from (_argument(4, high=True), (_EQUAL, 0, "allow", ""))

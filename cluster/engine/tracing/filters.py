@@ -21,7 +21,7 @@ from cluster.engine.system.seccomp import (
 )
 from cluster.engine.tracing import handover
 from cluster.engine.tracing.call_table import AT_EMPTY_PATH, FILES, NUMBERS, OPEN_CALLS, STAT_CALLS
-from cluster.translation.seccomp_filter import UNIX_DESCRIPTORS
+from cluster.translation.seccomp_filter import INET_ADDRESS_BYTES, UNIX_DESCRIPTORS
 
 _Steps = list[Instruction]
 _CHANGING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
@@ -78,7 +78,7 @@ def for_users_and_paths(handled: Iterable[str], *, has_translator: bool) -> byte
     return _assemble(rules, seccomp.KILL, ENOSYS)
 
 
-def for_notifications(*, translates: bool, traces_fstat: bool) -> bytes:
+def for_notifications(*, translates: bool, traces_fstat: bool, has_translator: bool) -> bytes:
     """Return the beginning of the listener's filter. Other calls continue after its last step.
 
     A notification takes precedence over the stop that another filter requests for the same call.
@@ -86,14 +86,28 @@ def for_notifications(*, translates: bool, traces_fstat: bool) -> bytes:
     rules = _stat_calls(_NOTIFY, traces_fstat=traces_fstat)
     if translates:
         rules |= {name: _open_for_reading(FILES[name].following) for name in OPEN_CALLS}
+    if has_translator:
+        rules["connect"] = _connect_to_ip_address()
     native = [(LOAD, 0, 0, seccomp.NUMBER_AT), *_dispatch(rules)]
     is_native = JUMP_EQUAL, 0, len(native), seccomp.native_architecture()[0]
     return seccomp.packed([(LOAD, 0, 0, seccomp.ARCHITECTURE_AT), is_native, *native])
 
 
+def _connect_to_ip_address() -> _Steps:
+    """Select a connect by the size of its address. A few Unix sockets have such a size too."""
+    size_at = handover.MARKED_ARGUMENT["connect"]
+    by_size = [_load(size_at), *seccomp.return_for(INET_ADDRESS_BYTES, _NOTIFY)]
+    skip_if_marked = JUMP_SET, len(by_size), 0, handover.MARK >> 32
+    # The rules that follow expect the call's number.
+    return [_load_upper_half(size_at), skip_if_marked, *by_size, (LOAD, 0, 0, seccomp.NUMBER_AT)]
+
+
 def _open_for_reading(flags_at: int) -> _Steps:
-    upper_half = LOAD, 0, 0, seccomp.FIRST_ARGUMENT_AT + 8 * flags_at + 4
-    unless_marked = [upper_half, (JUMP_SET, 0, 1, handover.MARK >> 32), *_return(ALLOW)]
+    unless_marked = [
+        _load_upper_half(flags_at),
+        (JUMP_SET, 0, 1, handover.MARK >> 32),
+        *_return(ALLOW),
+    ]
     return [*unless_marked, *_test(flags_at, JUMP_SET, NOT_NOTIFIED, _return(ALLOW), _NOTIFY)]
 
 
@@ -142,6 +156,10 @@ def _test(argument: int, test: int, operand: int, then: _Steps, otherwise: int =
 
 def _load(argument: int) -> Instruction:
     return LOAD, 0, 0, seccomp.FIRST_ARGUMENT_AT + 8 * argument
+
+
+def _load_upper_half(argument: int) -> Instruction:
+    return LOAD, 0, 0, seccomp.FIRST_ARGUMENT_AT + 8 * argument + 4
 
 
 def _return(action: int) -> _Steps:

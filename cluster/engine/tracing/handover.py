@@ -1,7 +1,7 @@
-"""Turns a notified call into a ptrace stop, for the few files that a thread must open itself.
+"""Turns a notified call into a ptrace stop, for the few paths that a thread must use itself.
 
 The tracer interrupts the thread, and the listener makes the call restart. Before it does, the
-tracer marks the call's flags, so that the listener's filter lets the call pass to the tracer's.
+tracer marks an argument, so that the listener's filter lets the call pass to the tracer's.
 """
 
 from __future__ import annotations
@@ -13,13 +13,14 @@ import signal
 from queue import SimpleQueue
 
 from cluster.engine.tracing import ptrace
-from cluster.engine.tracing.call_table import FILES, NUMBERS, OPEN_CALLS
+from cluster.engine.tracing.call_table import NUMBERS, OPEN_FLAGS_AT
 from cluster.engine.tracing.threads import Call, Thread
 
 MARK = 1 << 62
-"""The kernel ignores the upper half of the flags' register."""
-FLAGS_AT = {NUMBERS[name]: FILES[name].following for name in OPEN_CALLS if name in NUMBERS}
-"""The index of the flags, by the call's number."""
+"""The kernel ignores the upper half of a register that holds a 32-bit argument."""
+MARKED_ARGUMENT = OPEN_FLAGS_AT | {"connect": 2}
+"""The index of the flags, or of the size of the address, by the call's name."""
+_BY_NUMBER = {NUMBERS[name]: index for name, index in MARKED_ARGUMENT.items() if name in NUMBERS}
 _REPEAT_S = 0.002
 
 
@@ -64,16 +65,16 @@ def mark(thread: Thread) -> None:
     thread.is_handed_over = False
     thread.registers.load()
     values = thread.registers.values
-    if (index := FLAGS_AT.get(values[ptrace.NUMBER])) is not None:
+    if (index := _BY_NUMBER.get(values[ptrace.NUMBER])) is not None:
         values[ptrace.ARGUMENTS[index]] |= MARK
         thread.registers.store()
 
 
 def keep_mark(call: Call) -> None:
     """Keep the listener from receiving a traced call, as the filters run again after a stop."""
-    index = FILES[call.name].following
-    flags = call.arguments[index]
-    if flags & MARK or index in call.replaced:  # The new flags may be those of a plain read.
-        call.replaced[index] = int(call.replaced.get(index, flags)) | MARK
+    index = MARKED_ARGUMENT[call.name]
+    value = call.arguments[index]
+    if value & MARK or index in call.replaced:  # The listener's filter may select the new value.
+        call.replaced[index] = int(call.replaced.get(index, value)) | MARK
         # The thread gets these arguments back.
-        call.arguments = (*call.arguments[:index], flags & ~MARK, *call.arguments[index + 1 :])
+        call.arguments = (*call.arguments[:index], value & ~MARK, *call.arguments[index + 1 :])

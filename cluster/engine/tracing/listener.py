@@ -6,6 +6,7 @@ change a call's arguments or its result, so the other calls stay with ptrace. So
 that lack the feature.
 
 A process can have only one listener, which therefore also forwards the address translator's calls.
+Of those, only `connect` is frequent enough to skip the ptrace stop that looks for a Unix socket.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ import socket
 from collections.abc import Mapping
 from functools import partial
 
-from cluster.engine.tracing import filters, opening, ptrace
+from cluster.engine.tracing import filters, handover, opening, ptrace
 from cluster.engine.tracing.call_table import NUMBERS, OPEN_CALLS, OPEN_FLAGS_AT, STAT_CALLS
 from cluster.engine.tracing.handover import Interrupter
 from cluster.engine.tracing.opening import Opener
+from cluster.engine.tracing.socket_calls import UNIX_FAMILY
 from cluster.engine.tracing.threads import Call, Handler, Thread
 from cluster.engine.tracing.views import View
 from cluster.engine.tracing.workers import Workers, start_thread
@@ -31,6 +33,7 @@ from cluster.translation.notifications import CONTINUE, NOTIFICATION_BYTES, RECE
 
 _CALLS_PER_CPU_CHOICE = 64
 """The number of calls after which the listener checks whether several threads are calling."""
+_CONNECT = NUMBERS["connect"]
 _unpack = notifications.NOTIFICATION.unpack
 _pack_response = notifications.RESPONSE.pack
 
@@ -39,6 +42,17 @@ def is_supported() -> bool:
     """Return whether a signal can never make a notified call fail or return early."""
     # Before a call is received, the tracer must repair its interruption, which arm64 forbids.
     return ptrace.IS_X86 and seccomp_filter.can_defer_signals()
+
+
+def _has_path(thread: Thread | None, fields: tuple[int, ...]) -> bool:
+    """Whether a notified connect has a Unix socket's address, which no ptrace stop has seen."""
+    _socket, address, size = fields[3:6]
+    if thread is None or size & handover.MARK:
+        return False
+    try:
+        return thread.read(address, len(UNIX_FAMILY)) == UNIX_FAMILY
+    except (OSError, OverflowError):  # The translator reports the error.
+        return False
 
 
 class Listener:
@@ -63,7 +77,9 @@ class Listener:
     def install(self) -> None:
         """Send the calls of this process and its descendants to the listener. Raises OSError."""
         code = filters.for_notifications(
-            translates=self._translates, traces_fstat=self._traces_fstat
+            translates=self._translates,
+            traces_fstat=self._traces_fstat,
+            has_translator=self._translator is not None,
         )
         if self._translator is None:
             code += filters.ALLOW_ALL
@@ -111,6 +127,7 @@ class _Server:
         self._view = view
         self._handlers = {NUMBERS[name]: (name, handlers[name]) for name in STAT_CALLS}
         self._handlers |= {NUMBERS[name]: (name, self._open) for name in OPEN_CALLS}
+        self._handlers[_CONNECT] = "connect", self._hand_over
         self._translator = translator_link
         self._interrupter = interrupter
         self._poller = select.poll()
@@ -122,18 +139,21 @@ class _Server:
 
     def _serve_calls(self, workers: Workers | None) -> bool:
         """Serve a series of calls. Return False once no process is left."""
-        for number in range(_CALLS_PER_CPU_CHOICE):
+        for count in range(_CALLS_PER_CPU_CHOICE):
             # Before `ioctl` accepts a read-only buffer, it raises and discards an exception.
             notification = bytearray(NOTIFICATION_BYTES)
             try:
                 fcntl.ioctl(self._descriptor, RECEIVE, notification)
             except (FileNotFoundError, InterruptedError):  # The caller has got a signal.
                 return not self._poll() & select.POLLHUP
-            if not number:
+            if not count:
                 self._choose_cpu()
             fields = _unpack(notification)
             thread = self._view.threads.get(fields[1])  # Later, an exec may have taken its ID.
-            if fields[2] not in self._handlers:
+            number = fields[2]
+            if number not in self._handlers or (
+                number == _CONNECT and not _has_path(thread, fields)
+            ):
                 self._forward(fields[0], notification)
             elif workers is None:
                 self._handle(thread, fields)
@@ -165,15 +185,16 @@ class _Server:
     def _open(self, call: Call) -> int | None:
         opened = opening.open_for(self._view, call)
         if isinstance(opened, Opener):
-            if opened is Opener.KERNEL:
-                return None
-            self._interrupter.interrupt(call.thread)
-            return -ptrace.ERESTARTNOINTR
+            return None if opened is Opener.KERNEL else self._hand_over(call)
         flags = call.arguments[OPEN_FLAGS_AT[call.name]] & os.O_CLOEXEC
         try:
             return notifications.add_descriptor(self._descriptor, call.notification, opened, flags)
         finally:
             os.close(opened)
+
+    def _hand_over(self, call: Call) -> int:
+        self._interrupter.interrupt(call.thread)
+        return -ptrace.ERESTARTNOINTR
 
     def _forward(self, call_id: int, notification: bytearray) -> None:
         assert self._translator is not None

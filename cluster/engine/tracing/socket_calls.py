@@ -15,7 +15,7 @@ from cluster.engine.tracing.translated_view import TranslatedView
 from cluster.engine.tracing.views import descriptor_path
 from cluster.translation.seccomp_filter import MARK, MARK_ARGUMENT
 
-_UNIX = struct.pack("H", socket.AF_UNIX)
+UNIX_FAMILY = struct.pack("H", socket.AF_UNIX)
 _PATH_BYTES_MAX = 107
 _ADDRESS_BYTES = 110
 _HEADER_BYTES = 56
@@ -41,7 +41,7 @@ class SocketCalls:
     def _pass_address(self, call: Call) -> None:
         index = 4 if call.name == "sendto" else 1
         address = _read_address(call, call.arguments[index], call.integer(index + 1))
-        if not address.startswith(_UNIX):
+        if not address.startswith(UNIX_FAMILY):
             if call.name != "sendto":
                 call.replaced[MARK_ARGUMENT] = MARK
         elif translated := self._translate(call, address):
@@ -54,7 +54,7 @@ class SocketCalls:
         thread = call.thread
         header = thread.read(call.arguments[1], _HEADER_BYTES)
         address = _read_address(call, *_RECIPIENT.unpack_from(header))
-        translated = self._translate(call, address) if address.startswith(_UNIX) else b""
+        translated = self._translate(call, address) if address.startswith(UNIX_FAMILY) else b""
         if not translated:
             return
         recipient = _RECIPIENT.pack(call.push(translated), len(translated) + 1)
@@ -77,7 +77,7 @@ class SocketCalls:
         target = self._view.resolve(call.thread, AT_FDCWD, path, last)
         if last is Last.ENTRY:
             self._view.check_entry(target)
-        return _UNIX + self._shorten(target.path) if target.is_translated else b""
+        return UNIX_FAMILY + self._shorten(target.path) if target.is_translated else b""
 
     def _shorten(self, path: bytes) -> bytes:
         if len(path) > _PATH_BYTES_MAX:
@@ -106,7 +106,7 @@ class SocketCalls:
             if path.startswith(b"/") and (
                 shown := self._view.shown_path(thread, os.path.realpath(path))
             ):
-                address = _UNIX + shown[:_PATH_BYTES_MAX] + b"\0"
+                address = UNIX_FAMILY + shown[:_PATH_BYTES_MAX] + b"\0"
             thread.write(pointer, address[:capacity])
             thread.write(size_pointer, struct.pack("I", len(address)))
 
@@ -115,13 +115,13 @@ class SocketCalls:
 
 def _read_address(call: Call, pointer: int, size: int) -> bytes:
     """Read a socket address, or return b"" if it cannot be that of a Unix socket."""
-    is_possible = pointer and len(_UNIX) <= size <= _ADDRESS_BYTES
+    is_possible = pointer and len(UNIX_FAMILY) <= size <= _ADDRESS_BYTES
     return call.thread.read(pointer, size) if is_possible else b""
 
 
 def _path_in(address: bytes) -> bytes:
     """Return a Unix socket's path, which is empty for an abstract or unnamed socket."""
-    return address[len(_UNIX) :].partition(b"\0")[0]
+    return address[len(UNIX_FAMILY) :].partition(b"\0")[0]
 
 
 def _is_unix(path: bytes) -> bool:

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from actors import process_files
 from cluster.engine.system import linux
 from cluster.engine.tracing import filters, handover, id_calls, ptrace
-from cluster.engine.tracing.call_table import NUMBERS, OPEN_CALLS, STAT_CALLS
+from cluster.engine.tracing.call_table import NUMBERS, OPEN_FLAGS_AT, STAT_CALLS
 from cluster.engine.tracing.credentials import Credentials, Ids
 from cluster.engine.tracing.listener import Listener
 from cluster.engine.tracing.ptrace import CONTINUE, UNTIL_SYSCALL
@@ -30,6 +30,7 @@ _NEVER_INTERRUPTED = {
     NUMBERS.get(name)
     for name in ("socket", "bind", "listen", "getsockname", "getpeername", *STAT_CALLS)
 }
+_OPEN_FLAGS_AT = {NUMBERS[name]: at for name, at in OPEN_FLAGS_AT.items() if name in NUMBERS}
 _get_arguments = operator.itemgetter(*ptrace.ARGUMENTS)
 
 
@@ -234,8 +235,8 @@ class _Tracer:
             return
         number = values[ptrace.NUMBER]
         was_waiting = number in _NEVER_INTERRUPTED
-        if number in handover.FLAGS_AT and self._listener and self._listener.serves_opens:
-            flags = values[ptrace.ARGUMENTS[handover.FLAGS_AT[number]]]
+        if number in _OPEN_FLAGS_AT and self._listener and self._listener.serves_opens:
+            flags = values[ptrace.ARGUMENTS[_OPEN_FLAGS_AT[number]]]
             # An open that really blocks has been handed over, so the tracer has seen it return.
             was_waiting = not flags & filters.NOT_NOTIFIED and last_result != -ptrace.ERESTARTSYS
         if was_waiting:
@@ -270,7 +271,7 @@ class _Tracer:
 def _enter(call: Call, result: int | None) -> None:
     """Let the kernel execute a call, or skip it if its handler has returned a result."""
     thread = call.thread
-    if result is None and call.name in OPEN_CALLS:
+    if result is None and call.name in handover.MARKED_ARGUMENT:
         handover.keep_mark(call)
     if result is None and call.replaced:
         result = call.run(Call.replace_arguments)

@@ -80,6 +80,12 @@ def write(path, text="", mode=0o644):
     os.write(file, text.encode())
     os.close(file)
 def send_to_a_unix_path():
+    for size in range(14, 30):  # Some of these addresses are as long as an IP address.
+        path = "/tmp/".ljust(size - 2, "s")
+        server = socket.create_server(path, family=socket.AF_UNIX)
+        client = socket.socket(fileno=os.dup(socket.socket(socket.AF_UNIX).detach()))
+        client.connect(path)
+        assert server.accept() and client.getpeername() == path
     receiver, sender = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in "ab")
     receiver.bind("/tmp/notify")
     assert sender.sendmsg([b"a", b"b"], [], 0, "/tmp/notify") == 2 and receiver.recv(9) == b"ab"
