@@ -8,6 +8,7 @@ import fcntl
 import os
 import socket
 import struct
+import sys
 from collections.abc import Callable, Generator
 from typing import NamedTuple, TypeVar
 
@@ -21,11 +22,11 @@ NOTIFICATION = struct.Struct("QI4xi12x6q")
 """A notification's ID, thread and call number, and then the call's arguments."""
 RESPONSE = struct.Struct("QqiI")
 """A notification's ID, and then the call's result, its negative error number and flags."""
+_UNSIGNED_ARGUMENTS = struct.Struct("32x6Q")
 _ADDITION = struct.Struct("QIIII")
 NOTIFICATION_BYTES = NOTIFICATION.size
 CONTINUE, _SET_DESCRIPTOR = 1, 1
 _ERESTARTSYS = 512
-_WORD = (1 << 64) - 1
 
 
 class Wait(NamedTuple):
@@ -70,7 +71,7 @@ class Call:
     def __init__(self, listener: int, notification: bytes) -> None:
         fields: tuple[int, ...] = NOTIFICATION.unpack(notification)
         self._id, self.thread, self.number = fields[:3]
-        self.arguments = [each & _WORD for each in fields[3:]]
+        self.arguments = _UNSIGNED_ARGUMENTS.unpack(notification)
         self._listener, self._memory = listener, -1
         self._pending_signals = 0
 
@@ -88,7 +89,7 @@ class Call:
         flags = CONTINUE if result is None else 0
         response = RESPONSE.pack(self._id, result or 0, -error, flags)
         with contextlib.suppress(FileNotFoundError):  # The caller was killed.
-            fcntl.ioctl(self._listener, SEND, response)
+            fcntl.ioctl(self._listener, SEND, bytearray(response))
 
     def add_descriptor(self, source: int, flags: int, number: int | None = None) -> int:
         """Copy a descriptor into the caller, by default to the lowest free number."""
@@ -96,7 +97,7 @@ class Call:
 
     def check_waiting(self) -> None:
         """Raise OSError if the caller no longer waits for this call."""
-        fcntl.ioctl(self._listener, _ID_VALID, struct.pack("Q", self._id))
+        fcntl.ioctl(self._listener, _ID_VALID, bytearray(self._id.to_bytes(8, sys.byteorder)))
 
     def check_signals(self) -> None:
         """Raise OSError if a signal should interrupt this call. The kernel defers such signals."""
@@ -119,10 +120,13 @@ class Call:
 
     def read(self, pointer: int, size: int) -> bytes:
         memory = self._open_memory()
-        with contextlib.suppress(OSError, OverflowError):
-            if len(data := os.pread(memory, size, pointer)) == size:
-                return data
-        raise sockets.error(errno.EFAULT)
+        try:
+            data = os.pread(memory, size, pointer)
+        except (OSError, OverflowError):
+            raise sockets.error(errno.EFAULT) from None
+        if len(data) < size:
+            raise sockets.error(errno.EFAULT)
+        return data
 
     def write(self, pointer: int, data: bytes) -> None:
         memory = self._open_memory()

@@ -98,6 +98,7 @@ class _Translator:
         self._calls = Calls(pod, self._table)
         self._waiting: dict[Call, tuple[Steps[Result], Wait, float]] = {}
         self._sweep_at_s: float | None = None
+        self._poller = self._create_poller()
         notifications.wake_on_callers_cpu(listener)
 
     def run(self) -> None:
@@ -134,14 +135,18 @@ class _Translator:
         return (yield from self._calls.execute(call))
 
     def _poll(self) -> dict[int, int]:
+        if not self._waiting:
+            return dict(self._poller.poll(None if self._sweep_at_s is None else 1000 * _SWEEP_S))
+        poller = self._create_poller()
+        for _, wait, _ in self._waiting.values():
+            poller.register(*wait)
+        return dict(poller.poll(1000 * _RESUME_S))
+
+    def _create_poller(self) -> select.poll:
         poller = select.poll()
         poller.register(self._listener, select.POLLHUP)
         poller.register(self._source, select.POLLIN)
-        for _, wait, _ in self._waiting.values():
-            poller.register(*wait)
-        if self._waiting:
-            return dict(poller.poll(1000 * _RESUME_S))
-        return dict(poller.poll(None if self._sweep_at_s is None else 1000 * _SWEEP_S))
+        return poller
 
     def _advance(self, call: Call, steps: Steps[Result]) -> None:
         try:
