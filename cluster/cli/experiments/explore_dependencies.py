@@ -23,7 +23,7 @@ from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.experiments import experiment_files, explore_trials, volume_preparation
 from cluster.cli.experiments.chaos_commands import load_running
 from cluster.cli.experiments.explore_trials import Testbed, Trials
-from cluster.cli.experiments.explored_application import ERRORS, read_source
+from cluster.cli.experiments.explored_application import ERRORS, Source, read_source
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.lab.chaos import execution
@@ -78,9 +78,8 @@ def explore(options: Options) -> None:
     """Try each fault on each dependency. Raises CommandError unless all trials passed."""
     _check(options)
     progress = Progress()
-    path = Path(options.application)
-    source = read_source(path, options.namespace, progress, is_alone=options.is_forwarded)
     replayed = experiment_files.read(Path(options.replay)) if options.replay else None
+    source = _read_application(options, replayed, progress)
     spec = load_running(options.name)
     with explore_trials.start(spec, source, options.jobs, progress) as place:
         if replayed:
@@ -89,6 +88,29 @@ def explore(options: Options) -> None:
             verdict = _explore(options, source.name, spec.folder, place, progress)
     if verdict != PASSED:
         raise CommandError(f"{options.replay or options.application}: {verdict.lower()}")
+
+
+def _read_application(
+    options: Options, replayed: experiments.Experiment | None, progress: Progress
+) -> Source:
+    """Read the application, and place it in the namespace that a replayed experiment names."""
+    named = cases.application_namespaces(replayed) if replayed else set()
+    path = Path(options.application)
+    source = read_source(
+        path, options.namespace, progress, is_alone=options.is_forwarded, named=named
+    )
+    if named and named.isdisjoint(source.namespaces):
+        expected = ", ".join(sorted(named))
+        actual = ", ".join(sorted(source.namespaces))
+        is_from_option = source.namespaces == {options.namespace}
+        remedy = "leave out --namespace" if is_from_option else "change it in the manifests"
+        raise CommandError(
+            f"{options.replay} names the namespace {expected}, "
+            f"but the application would be created in {actual}",
+            hint=f"change the namespace in {options.replay}, or {remedy}",
+            code=USAGE,
+        )
+    return source
 
 
 def _check(options: Options) -> None:

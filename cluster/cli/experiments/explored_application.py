@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import enum
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from cluster.handle import charts
 from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed
 from cluster.handle.manifests import is_kustomization, read_objects
-from cluster.lab.chaos.explore.application import Application
+from cluster.lab.chaos.explore.application import Application, namespaces_of
 from cluster.lab.chaos.explore.compose_files import images, project
 from cluster.lab.chaos.explore.compose_files.application import ComposeApplication
 from cluster.lab.chaos.explore.compose_files.project import Project
@@ -59,6 +59,10 @@ class Source:
     objects: Sequence[Object] = ()
     compose: Project | None = None
 
+    @property
+    def namespaces(self) -> set[str]:
+        return namespaces_of(self.objects, self.namespace)
+
     def build(self, cluster: Cluster, progress: Progress) -> Blueprint:
         """Build or pull the images of a Compose file. Raises ERRORS."""
         if self.compose is None:
@@ -96,10 +100,13 @@ def download_reader(path: Path, progress: Progress) -> None:
         progress.warn(str(error))
 
 
-def read_source(path: Path, namespace: str, progress: Progress, *, is_alone: bool) -> Source:
+def read_source(
+    path: Path, namespace: str, progress: Progress, *, is_alone: bool, named: Collection[str] = ()
+) -> Source:
     """Read an application, and choose a namespace if it has none. Raises CommandError.
 
     `is_alone` means that the file was copied here without the rest of its directory.
+    `named` has the namespaces in which a replayed experiment expects the application.
     """
     try:
         reader = reader_of(path)
@@ -108,7 +115,8 @@ def read_source(path: Path, namespace: str, progress: Progress, *, is_alone: boo
                 hint = "run the command on the host that has the cluster's directory"
                 raise CommandError(f"{path} needs the other files of its project", hint=hint)
             compose = project.read(path, progress)
-            return Source(compose.name, namespace or _namespace_for(compose.name), compose=compose)
+            namespace = namespace or _choose_namespace(compose.name, named)
+            return Source(compose.name, namespace, compose=compose)
     except Untranslatable as error:
         hint = "remove these keys, or reset them with `!reset` in compose.override.yaml"
         raise CommandError(str(error), hint=hint, code=USAGE) from None
@@ -116,15 +124,21 @@ def read_source(path: Path, namespace: str, progress: Progress, *, is_alone: boo
         raise CommandError(str(error), code=USAGE) from None
     name = path.resolve().stem
     if reader is Reader.HELM:
-        namespace = namespace or _namespace_for(name)
+        namespace = namespace or _choose_namespace(name, named)
     objects = read_manifests(path, namespace)
     if not any(meta.namespace(obj) or obj["kind"] == "Namespace" for obj in objects):
-        namespace = namespace or _namespace_for(name)
+        namespace = namespace or _choose_namespace(name, named)
     return Source(name, namespace, [*map(workloads.labelled, objects)])
 
 
-def _namespace_for(name: str) -> str:
-    return workloads.dns_label(f"explore-{name}")
+def _choose_namespace(application: str, named: Collection[str]) -> str:
+    default = workloads.dns_label(f"explore-{application}")
+    if not named or default in named:
+        return default
+    if len(named) > 1:
+        text = f"the replayed experiment names the namespaces {', '.join(sorted(named))}"
+        raise CommandError(text, hint="pass the application's with --namespace", code=USAGE)
+    return min(named)
 
 
 def read_manifests(path: Path, namespace: str) -> list[Object]:

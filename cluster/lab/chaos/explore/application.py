@@ -29,7 +29,7 @@ class Application:
         self._cluster, self._namespace = cluster, namespace
         declared = {meta.name(obj): obj for obj in manifests if obj["kind"] == "Namespace"}
         self._objects = [obj for obj in manifests if obj["kind"] != "Namespace"]
-        names = {*declared, *map(meta.namespace, self._objects), namespace} - {""}
+        names = namespaces_of(manifests, namespace)
         if not namespace and len(names) == 1:
             self._namespace = min(names)
         if not names:
@@ -118,6 +118,14 @@ class Application:
             for volume in spec.get("volumes", ()):
                 if volume["name"] in written and volume.keys() & {"hostPath", "nfs"}:
                     yield volume["name"]
+
+
+def namespaces_of(manifests: Sequence[Object], namespace: str) -> set[str]:
+    """Return the namespaces of an application whose default namespace is `namespace`."""
+    names = {
+        meta.name(obj) if obj["kind"] == "Namespace" else meta.namespace(obj) for obj in manifests
+    }
+    return {*names, namespace} - {""}
 
 
 def _kind(obj: Object) -> str:

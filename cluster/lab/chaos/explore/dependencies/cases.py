@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -10,11 +11,14 @@ from cluster.lab.chaos.explore.dependencies import urls as url_choice
 from cluster.lab.chaos.explore.dependencies.connections import Connection
 from cluster.lab.chaos.explore.dependencies.urls import Url
 from cluster.lab.chaos.explore.dependencies.workloads import Workload, dns_label
+from cluster.lab.chaos.spec.experiment import Experiment
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 USERS = "users"
 BEFORE_S, HOLD_MIN_S, HOLD_MAX_S, RECOVERY_S = 2, 8, 150, 30
+_SERVICE_NAMESPACE = re.compile(r"[a-z0-9]\.([a-z0-9-]+)\.svc(?![a-z0-9-])")
+_BUILT_IN_NAMESPACES = {"default", "kube-node-lease", "kube-public", "kube-system"}
 
 
 @dataclass(frozen=True)
@@ -157,6 +161,16 @@ def experiment(
     }
     head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
     return head | {"metadata": {"name": case.name if case else "baseline"}, "spec": spec}
+
+
+def application_namespaces(saved: Experiment) -> set[str]:
+    """Return the namespaces in which a saved experiment expects the application."""
+    names = set(saved.namespaces)
+    for check in saved.checks:
+        for text in (check.http["url"],) if check.http else check.command:
+            names.update(_SERVICE_NAMESPACE.findall(text))
+    # A trial creates its namespaces, so the application cannot be in one that always exists.
+    return names - _BUILT_IN_NAMESPACES
 
 
 def _probe_delay_s(survey: Survey) -> int:
