@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from actors.tasks import wait_for
 from cluster.client import Client, ClientError
@@ -13,7 +13,7 @@ from cluster.machinery import meta, readiness
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
-_LOOKUP_S, _CHARACTERS_MAX, _PODS_MAX = 10.0, 400, 100
+_LOOKUP_S, _CHARACTERS_MAX, _PODS_MAX = 10.0, 1000, 100
 _STARTING = ("ContainerCreating", "PodInitializing")
 _NEGATIVE_CONDITIONS = ("Failed", "ReplicaFailure")
 
@@ -24,8 +24,24 @@ async def explain(client: Client, obj: Object | None) -> str:
     cause = ""
     with contextlib.suppress(ApiError, ClientError, TimeoutError):
         cause = await wait_for(_find_cause(client, obj), _LOOKUP_S)
-    cause = " ".join((cause or _summarize(obj)).split())
-    return cause if len(cause) <= _CHARACTERS_MAX else f"{cause[:_CHARACTERS_MAX]}..."
+    return _shorten(cause or _summarize(obj))
+
+
+def obstacle(obj: Object, events: Sequence[Object]) -> str:
+    """Return the problem in an object's status, or else its latest warning in `events`, or ""."""
+    uid = obj["metadata"].get("uid")
+    own = [each for each in events if each["involvedObject"].get("uid") == uid]
+    warnings = [each for each in own if each.get("type") == "Warning"]
+    return _shorten(next(problems(obj), "") or _latest_reason(warnings))
+
+
+def _shorten(cause: str) -> str:
+    """Fit a cause on one line of bounded length. Its end is kept, since a remedy comes last."""
+    cause = " ".join(cause.split())
+    if len(cause) <= _CHARACTERS_MAX:
+        return cause
+    half = _CHARACTERS_MAX // 2
+    return f"{cause[:half]} ... {cause[-half:]}"
 
 
 async def pod_warnings(client: Client, name: str, namespace: str) -> list[str]:
@@ -51,9 +67,13 @@ async def _find_cause(client: Client, obj: Object) -> str:
     # A pending object's normal events, such as Pulling, also name what it is waiting for.
     is_pending = (obj.get("status") or {}).get("phase") == "Pending"
     relevant = [each for each in events if is_pending or each.get("type") == "Warning"]
-    if not relevant:
+    return _latest_reason(relevant)
+
+
+def _latest_reason(events: Sequence[Object]) -> str:
+    if not events:
         return ""
-    return _reason(max(relevant, key=lambda each: int(each["metadata"]["resourceVersion"])))
+    return _reason(max(events, key=lambda each: int(each["metadata"]["resourceVersion"])))
 
 
 def problems(obj: Object) -> Iterator[str]:

@@ -28,6 +28,7 @@ from cluster.handle.cluster import Cluster
 from cluster.lab.chaos import execution
 from cluster.lab.chaos.explore import shipment, trial_clusters, trial_program
 from cluster.lab.chaos.explore.shipment import LocalFile
+from cluster.lab.chaos.explore.start_report import StartReport
 from cluster.lab.results import report, runs
 from cluster.lab.results.records import Origin, Result
 from cluster.lab.search import runners
@@ -65,10 +66,12 @@ class Testbed:
         """Whether the application exists, and no experiment has run on it."""
         self.results: list[Result] = []
         self._has_neighbours = has_neighbours
+        self._start_report = StartReport(cluster, self.application.namespaces, progress)
 
     def create_application(self) -> None:
         self.progress.detail("creating the application")
-        self.application.create()
+        with self._start_report.running():
+            self.application.create()
         self.is_fresh = True
 
     def check_volumes(self) -> None:

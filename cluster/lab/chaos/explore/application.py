@@ -39,6 +39,10 @@ class Application:
             declared.get(n, bare | {"metadata": {"name": n}}) for n in sorted(names)
         ]
 
+    @property
+    def namespaces(self) -> list[str]:
+        return [*map(meta.name, self._namespaces)]
+
     def _existing(self) -> Iterator[Object]:
         for obj in (*self._objects[::-1], *self._namespaces):
             try:
@@ -66,7 +70,7 @@ class Application:
             created += self._cluster.apply(marked, self._namespace)
             if obj["kind"] == "Namespace":
                 self._cluster.wait("serviceaccount", "default", namespace=meta.name(obj))
-            elif meta.namespace(created[-1]) not in ("", *map(meta.name, self._namespaces)):
+            elif meta.namespace(created[-1]) not in ("", *self.namespaces):
                 raise ValueError(
                     f"{obj['kind']} {meta.name(obj)} has no namespace; pass --namespace"
                 )
@@ -104,8 +108,7 @@ class Application:
 
     def objects(self, kind: str) -> list[Object]:
         """Return the current objects of one kind in the application's namespaces."""
-        names = map(meta.name, self._namespaces)
-        return [obj for name in names for obj in self._cluster.list(kind, name)]
+        return [obj for name in self.namespaces for obj in self._cluster.list(kind, name)]
 
     def lasting_volumes(self) -> Iterator[str]:
         """Name the volumes whose data may survive from one trial to the next."""
