@@ -21,6 +21,7 @@ from cluster.machinery.status import ApiError
 from cluster.machinery.volume_moves import Phase, Request, State
 
 _POLL_S = 0.25
+_KUBECTL_KINDS = ("pvc", "persistentvolumeclaim", "pv", "persistentvolume")
 _MB = 10**6
 _NAMES_MAX = 5
 
@@ -146,8 +147,10 @@ async def select(client: Client, names: Sequence[str], namespace: str, node: str
 
 
 async def _find(client: Client, name: str, namespace: str) -> Object:
+    prefix = ""
     if "/" in name:
-        namespace, _, name = name.partition("/")
+        prefix, _, name = name.partition("/")
+        namespace = prefix
     hint = "`raykube volumes list` shows the claims with local volumes"
     if not local_volumes.is_handle(name) or not local_volumes.is_handle(namespace):
         raise InvalidRequest(f"{namespace}/{name} is not the name of a claim", hint=hint)
@@ -156,6 +159,8 @@ async def _find(client: Client, name: str, namespace: str) -> Object:
         raise InvalidRequest(f"the claim {namespace}/{name} has no volume yet", hint=hint)
     volume = await client.find(VOLUMES, claim["spec"]["volumeName"] if claim else name)
     if volume is None:
+        if prefix.removesuffix("s") in _KUBECTL_KINDS:
+            hint = f"{prefix}/ is read as a namespace: write {name} or NAMESPACE/{name}"
         raise InvalidRequest(f"there is no claim {name} in the namespace {namespace}", hint=hint)
     if problem := immobility(volume):
         raise InvalidRequest(f"{name} cannot move: {problem}", hint=hint)
