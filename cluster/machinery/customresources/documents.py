@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import difflib
 import re
 from collections.abc import Iterator
 
@@ -12,7 +13,7 @@ from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.meta import Object
 from cluster.machinery.structural import parse, values
 from cluster.machinery.structural.expressions import Rules
-from cluster.machinery.structural.schema import Structural
+from cluster.machinery.structural.schema import ROOT_FIELDS, Structural
 from cluster.machinery.validators.field import ErrorList
 
 _FIELD = re.compile(r'(?:unknown field ")?([^":]*)')
@@ -47,6 +48,7 @@ class Documents:
         if problems:
             fields = [_FIELD.findall(problem)[0] for problem in problems]
             clearer = dict(_missing_units(given, self._kind.structural, ""))
+            clearer |= _misspelled_fields(given, self._kind.structural, "")
             raise FieldError(fields[0], "; ".join(map(clearer.get, fields, problems)))
         return found
 
@@ -71,3 +73,19 @@ def _missing_units(value: object, schema: Structural, path: str) -> Iterator[tup
             yield from _missing_units(item, schema.items, f"{path}[{index}]")
     elif schema.raw.get("format") == "duration" and _NUMBER.fullmatch(str(value)):
         yield path, f"{path}: a duration needs a unit: write {value}s for seconds"
+
+
+def _misspelled_fields(value: object, schema: Structural, path: str) -> Iterator[tuple[str, str]]:
+    """Yield the path and a description of each unknown field that resembles a known one."""
+    if isinstance(value, dict):
+        for name, item in value.items():
+            place = f"{path}.{name}" if path else str(name)
+            if child := schema.properties.get(name) or schema.additional:
+                yield from _misspelled_fields(item, child, place)
+            elif schema.preserve or schema.open or (schema.is_resource and name in ROOT_FIELDS):
+                continue
+            elif near := difflib.get_close_matches(str(name), schema.properties, 1):
+                yield place, f'unknown field "{place}": did you mean {near[0]}?'
+    elif isinstance(value, list) and schema.items:
+        for index, item in enumerate(value):
+            yield from _misspelled_fields(item, schema.items, f"{path}[{index}]")

@@ -76,7 +76,7 @@ def test_omitted_fields_have_defaults() -> None:
 @pytest.mark.parametrize(
     ("fault", "told"),
     [
-        ({"acton": "Kill"}, 'unknown field "spec.faults[0].acton"'),
+        ({"acton": "Kill"}, 'unknown field "spec.faults[0].acton": did you mean action?'),
         ({"action": "Explode"}, 'Unsupported value: "Explode"'),
         ({"action": "Network"}, "network belongs to the action Network"),
         ({"action": "API", "api": {"effect": "Error"}}, "needs API servers as its target"),
