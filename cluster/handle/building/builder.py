@@ -152,8 +152,11 @@ class _Build:
         for instruction in self._parsed.arguments:
             with self._naming(instruction):
                 self._globals.declare(instruction, {})
-        self._warn_about_unused_arguments()
-        stage = await self._stage(self._target())
+        try:
+            stage = await self._stage(self._target())
+        finally:
+            # The steps' output would bury an earlier warning, which may also explain a failure.
+            self._warn_about_unused_arguments()
         names = self._options.tags
         request = Derive(stage.layers.image_id, names=names, config=stage.as_config())
         image = await self._node.image(request)
