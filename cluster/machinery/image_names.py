@@ -5,7 +5,9 @@ This module performs no I/O.
 
 from __future__ import annotations
 
+import difflib
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 HOST_NAME = "raykube.dev/host-files"
@@ -13,6 +15,7 @@ HOST_NAME = "raykube.dev/host-files"
 DEFAULT_REGISTRY = "docker.io"
 _OFFICIAL = "library/"
 _NAME_SIZE_MAX = 255
+_SIMILARITY_MIN = 0.75
 
 _PART = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
 _REPOSITORY = re.compile(rf"{_PART}(?:/{_PART})*")
@@ -51,6 +54,13 @@ class Reference:
     def wanted(self) -> str:
         """The digest or tag to request from the registry."""
         return self.digest or self.tag
+
+    @property
+    def familiar(self) -> str:
+        """The reference, without the prefix of an official image: busybox:1."""
+        is_official = self.repository.count("/") == 1 and self.registry == DEFAULT_REGISTRY
+        prefix = f"{DEFAULT_REGISTRY}/{_OFFICIAL}" if is_official else ""
+        return str(self).removeprefix(prefix)
 
     def with_digest(self, digest: str) -> Reference:
         return replace(self, digest=digest)
@@ -94,6 +104,25 @@ def _split_registry(head: str) -> tuple[str, str]:
     if not _REGISTRY.fullmatch(first):
         raise InvalidName(f"{head!r}: invalid registry {first!r}")
     return (DEFAULT_REGISTRY if first in ("index.docker.io", "docker.io") else first), rest
+
+
+def find_similar(missing: Reference, names: Iterable[str]) -> str:
+    """Return the name that the user may have meant by a missing image, or "".
+
+    Only the last components are compared, because unrelated images share registries and tags.
+    """
+    candidates = []
+    for name in map(parse, names):
+        if name == missing:
+            return ""
+        likeness = _likeness(missing.repository.split("/")[-1], name.repository.split("/")[-1])
+        if likeness >= _SIMILARITY_MIN:
+            candidates.append((likeness, _likeness(str(missing), str(name)), name.familiar))
+    return max(candidates)[-1] if candidates else ""
+
+
+def _likeness(first: str, second: str) -> float:
+    return difflib.SequenceMatcher(None, first, second).ratio()
 
 
 def is_digest(text: str) -> bool:

@@ -32,7 +32,7 @@ from cluster.engine.interface.images import (
     PullFailed,
     Unreachable,
 )
-from cluster.machinery.image_names import HOST_NAME, InvalidName, Reference, parse
+from cluster.machinery.image_names import HOST_NAME, InvalidName, Reference, find_similar, parse
 
 log = logging.getLogger(__name__)
 
@@ -138,16 +138,30 @@ class LocalImages:
     async def pull(self, reference: str, credentials: Credentials | None) -> Image:
         name = _parse(reference)
         if self._puller is None or not self._asks(name):
-            raise PullFailed(f"the registry {name.registry} is not set up on this node")
+            cause = f"the registry {name.registry} is not set up on this node"
+            raise PullFailed(f"{cause}{self._suggestion(name)}")
         previous = self.store.find(name)
         try:
             stored = await self._puller.pull(name, credentials)
         except Unreachable as error:
             fallback = await self._find_fallback(reference, name, credentials)
-            raise Unreachable(str(error), fallback) from None
+            raise Unreachable(f"{error}{self._suggestion(name)}", fallback) from None
+        except PullFailed as error:
+            raise PullFailed(f"{error}{self._suggestion(name)}") from None
         if previous is not None and previous.image_id != stored.image_id:
             await asyncio.to_thread(self.roots.collect)
         return await self._unpack(name, stored)
+
+    def _suggestion(self, name: Reference) -> str:
+        """Return the end of a pull's error, which names a similar image that was loaded or built.
+
+        Pulled images are left out, because they may belong to another namespace's credentials.
+        """
+        if self.store.find(name):
+            return ""
+        loaded = (key for key, entry in self.store.catalog().items() if entry.manifest)
+        similar = find_similar(name, loaded)
+        return f" (did you mean the cluster's image {similar}?)" if similar else ""
 
     async def fetch(self, reference: str) -> Image:
         """Fetch an image that was loaded on another host. Raises PullFailed."""

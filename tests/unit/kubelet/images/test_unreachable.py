@@ -17,7 +17,7 @@ import pytest
 from registries import OwnRegistry, docker_registry, own_registry
 
 from actors.seams import SystemClock, SystemNetwork, system_seams
-from cluster.engine.images import proxies, pulling, settings
+from cluster.engine.images import packing, proxies, pulling, settings
 from cluster.engine.images.local import LocalImages
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.images import (
@@ -360,3 +360,29 @@ def test_a_registry_whose_token_server_is_down_has_still_responded(
         with pytest.raises(PullFailed, match=own.address) as failure:
             asyncio.run(images.pull(name, None))
     assert not isinstance(failure.value, Unreachable)
+
+
+@pytest.mark.parametrize("is_reachable", [False, True])
+@pytest.mark.parametrize(
+    ("name", "suggested"),
+    [
+        ("py:1", "localhost/py:1"),
+        ("bean", "bean:1"),
+        ("baen:1", "bean:1"),
+        ("team/bean:2", "bean:1"),
+        ("redis:1", ""),
+    ],
+)
+def test_a_failed_pull_suggests_a_similar_loaded_image(
+    store: ImageStore, made: Any, tmp_path: Path, name: str, suggested: str, is_reachable: bool
+) -> None:
+    for number, loaded in enumerate(["localhost/py:1", "bean:1"]):
+        layout = made.layout(tmp_path / str(number), loaded, made.tar_of(("a", b"1")))
+        for manifest, names in packing.read(store, str(layout), "amd64", None):
+            store.name(manifest, names, loaded=True)
+    with own_registry(made.layout(tmp_path / "x", "x:1", made.tar_of(("a", b"1")))) as registry:
+        images = images_at(store, f"http://{registry.address}" if is_reachable else NOBODY)
+        with pytest.raises(PullFailed) as failure:
+            asyncio.run(images.pull(name, None))
+    suggestion = str(failure.value).partition(" (did you mean the cluster's image ")[2]
+    assert suggestion.removesuffix("?)") == suggested
