@@ -8,7 +8,7 @@ import click
 
 POINTERS = {
     "addons": "Ingress and metrics are built in; for a registry see `raykube up --local-registry`",
-    "build": "raykube needs no node image; for your own images see `raykube images load`",
+    "build": "see `raykube images build` and `raykube images load`; nodes need no image",
     "cluster": "see `raykube up`, `raykube stop`, `raykube down` and `raykube list`",
     "ip": "see `kubectl get nodes -o wide`, or publish a port: `raykube up -p 8080:80`",
     "mount": "see `raykube up --mount HOST_PATH:NODE_PATH`",

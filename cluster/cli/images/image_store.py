@@ -24,7 +24,7 @@ from cluster.engine.images.store import ALL_BLOBS, ImageStore
 from cluster.engine.system.host import architecture
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import NoCluster
-from cluster.machinery.image_names import InvalidName, Reference, parse
+from cluster.machinery.image_names import InvalidName, Reference, find_similar, parse
 from cluster.rootless import namespaces
 
 
@@ -74,9 +74,17 @@ def _exported(source: str, store: ImageStore) -> Iterator[str]:
     elif os.path.exists(source):
         yield source
     else:
-        is_archive = source.endswith((".tar", ".tgz", ".gz", ".zst"))
-        hint = "" if is_archive else f"for a Docker image: raykube images load docker:{source}"
+        for_docker = f"for a Docker image: raykube images load docker:{source}"
+        hint = for_docker if _could_name_image(source) else ""
         raise CommandError(f"there is no file {source}", hint=hint, code=USAGE)
+
+
+def _could_name_image(source: str) -> bool:
+    try:
+        parse(source)
+    except InvalidName:  # This includes all paths that start with a slash or a dot.
+        return False
+    return not source.endswith((".tar", ".tgz", ".gz", ".zst"))
 
 
 def _load(
@@ -126,7 +134,10 @@ def remove(name: str, image: str) -> None:
     elif (removed := str(_parse(image))) in store.lost():
         store.forget_name(removed)
     else:
-        raise CommandError(f"no image {image!r} is here", hint="see `raykube images list`")
+        names = (each for stored in _listed(store) for each in stored.tags)
+        similar = find_similar(_parse(image), names)
+        hint = f"did you mean {similar}?" if similar else "see `raykube images list`"
+        raise CommandError(f"no image {image!r} is here", hint=hint)
     for key, entry in store.catalog().items():  # This host may not have fetched all names.
         if listed and entry.image_id == listed.image_id:
             store.forget_name(key)
@@ -139,7 +150,10 @@ def _open(name: str, progress: LoadProgress) -> tuple[ImageStore, Roots]:
     try:
         directory = clusters.directory_here(name)
     except NoCluster as error:
-        hint = "`raykube list` shows this host's clusters; on Ray, use a host that has a node"
+        hint = (
+            "`raykube up` creates one, and `raykube list` shows this host's clusters; "
+            "on Ray, use a host that has a node"
+        )
         raise NoCluster(str(error), hint=hint) from None
     store = ImageStore(str(directory / "images"), progress.advance)
     store.create()

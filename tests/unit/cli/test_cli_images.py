@@ -71,3 +71,36 @@ def test_a_long_load_shows_its_progress(folder: Path, monkeypatch: pytest.Monkey
     monkeypatch.setattr(load_progress, "FIRST_REPORT_S", 0.001)
     result = CliRunner().invoke(cli, ["images", "load", str(folder), "--as", "mine:1"])
     assert re.search(r"^(reading|unpacking) .* s\)$", result.stderr, re.MULTILINE)
+
+
+def test_the_build_command_of_other_tools_points_to_building_and_loading() -> None:
+    output = CliRunner().invoke(cli, ["build", ".", "-t", "x"]).output
+    assert "`raykube images build`" in output
+    assert "`raykube images load`" in output
+
+
+@pytest.mark.parametrize("source", ["/some/dir/typo.tr", "./typo", "../typo", "out/", "a.tar"])
+def test_a_missing_path_is_not_taken_for_a_docker_image(folder: Path, source: str) -> None:
+    with pytest.raises(CommandError, match="there is no file") as missing:
+        run("load", source)
+    assert "docker:" not in missing.value.hint
+
+
+@pytest.mark.parametrize("source", ["app", "team/app:1", "registry.example:5000/app"])
+def test_an_image_name_gets_the_command_for_docker(folder: Path, source: str) -> None:
+    with pytest.raises(CommandError, match="there is no file") as missing:
+        run("load", source)
+    assert missing.value.hint.endswith(f"docker:{source}")
+
+
+def test_without_a_cluster_the_hint_says_how_to_create_one() -> None:
+    with pytest.raises(LifecycleError, match="no cluster named default") as missing:
+        CliRunner().invoke(cli, ["images", "list"], catch_exceptions=False)
+    assert "`raykube up`" in missing.value.hint
+
+
+def test_removing_a_mistyped_image_suggests_the_loaded_one(folder: Path) -> None:
+    run("load", str(folder), "--as", "bean:1")
+    with pytest.raises(CommandError, match="no image 'bean' is here") as missing:
+        run("remove", "bean")
+    assert missing.value.hint == "did you mean bean:1?"
