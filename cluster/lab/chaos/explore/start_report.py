@@ -73,5 +73,4 @@ class StartReport:
 def _is_awaited(kind: str, obj: Object) -> bool:
     if obj["metadata"].get("deletionTimestamp"):  # The object belongs to the previous trial.
         return False
-    has_succeeded = (obj.get("status") or {}).get("phase") == "Succeeded"
-    return not has_succeeded and not readiness.TESTS[kind](obj)
+    return not readiness.TESTS[kind](obj)

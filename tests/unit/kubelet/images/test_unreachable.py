@@ -381,6 +381,7 @@ def test_a_failed_pull_suggests_a_similar_loaded_image(
         for manifest, names in packing.read(store, str(layout), "amd64", None):
             store.name(manifest, names, loaded=True)
     with own_registry(made.layout(tmp_path / "x", "x:1", made.tar_of(("a", b"1")))) as registry:
+        registry.top = "sha256:none"  # The registry has no such image.
         images = images_at(store, f"http://{registry.address}" if is_reachable else NOBODY)
         with pytest.raises(PullFailed) as failure:
             asyncio.run(images.pull(name, None))
