@@ -50,7 +50,8 @@ class HostWarnings:
             return
         resource = review.resource.group_resource
         if resource == "pods" and review.old is not None:
-            old, new = meta.annotations(review.old), meta.annotations(review.new)
+            old = review.old["metadata"].get("annotations") or {}
+            new = review.new["metadata"].get("annotations") or {}
             for gap in pod_annotations.check_change(old, new):
                 review.warn(str(gap.below("metadata")))
         if not _is_relevant(review, review.new):
