@@ -29,7 +29,7 @@ class Application:
         self._cluster, self._namespace = cluster, namespace
         declared = {meta.name(obj): obj for obj in manifests if obj["kind"] == "Namespace"}
         self._objects = [obj for obj in manifests if obj["kind"] != "Namespace"]
-        names = {*declared, *map(meta.namespace, self._objects), namespace} - {""}
+        names = namespaces_of(manifests, namespace)
         if not namespace and len(names) == 1:
             self._namespace = min(names)
         if not names:
@@ -38,6 +38,10 @@ class Application:
         self._namespaces = [
             declared.get(n, bare | {"metadata": {"name": n}}) for n in sorted(names)
         ]
+
+    @property
+    def namespaces(self) -> list[str]:
+        return [*map(meta.name, self._namespaces)]
 
     def _existing(self) -> Iterator[Object]:
         for obj in (*self._objects[::-1], *self._namespaces):
@@ -66,7 +70,7 @@ class Application:
             created += self._cluster.apply(marked, self._namespace)
             if obj["kind"] == "Namespace":
                 self._cluster.wait("serviceaccount", "default", namespace=meta.name(obj))
-            elif meta.namespace(created[-1]) not in ("", *map(meta.name, self._namespaces)):
+            elif meta.namespace(created[-1]) not in ("", *self.namespaces):
                 raise ValueError(
                     f"{obj['kind']} {meta.name(obj)} has no namespace; pass --namespace"
                 )
@@ -104,8 +108,7 @@ class Application:
 
     def objects(self, kind: str) -> list[Object]:
         """Return the current objects of one kind in the application's namespaces."""
-        names = map(meta.name, self._namespaces)
-        return [obj for name in names for obj in self._cluster.list(kind, name)]
+        return [obj for name in self.namespaces for obj in self._cluster.list(kind, name)]
 
     def lasting_volumes(self) -> Iterator[str]:
         """Name the volumes whose data may survive from one trial to the next."""
@@ -118,6 +121,14 @@ class Application:
             for volume in spec.get("volumes", ()):
                 if volume["name"] in written and volume.keys() & {"hostPath", "nfs"}:
                     yield volume["name"]
+
+
+def namespaces_of(manifests: Sequence[Object], namespace: str) -> set[str]:
+    """Return the namespaces of an application whose default namespace is `namespace`."""
+    names = {
+        meta.name(obj) if obj["kind"] == "Namespace" else meta.namespace(obj) for obj in manifests
+    }
+    return {*names, namespace} - {""}
 
 
 def _kind(obj: Object) -> str:
