@@ -114,6 +114,17 @@ def pgbench() -> Steps:
         yield lambda: shell(f"{POSTGRES}/pgbench {client} --client=2 --transactions=500 postgres")
 
 
+def connections() -> Steps:
+    """Open connections within one thread."""
+
+    def connect(listener: socket.socket) -> None:
+        with socket.create_connection(listener.getsockname()), listener.accept()[0]:
+            pass
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield lambda: [connect(listener) for _ in range(500)]
+
+
 def http() -> Steps:
     def is_listening() -> bool:
         with socket.socket() as client:
@@ -128,7 +139,7 @@ LOADS = {
     load.__name__.replace("_", "-"): contextlib.contextmanager(load)
     for load in (
         *(stat, read_files, untar, processes, python_start),
-        *(git_status, pip_install, pytest, make, pgbench, http),
+        *(git_status, pip_install, pytest, make, pgbench, http, connections),
     )
 }
 

@@ -130,6 +130,7 @@ class _Server:
         self._handlers[_CONNECT] = "connect", self._hand_over
         self._translator = translator_link
         self._interrupter = interrupter
+        self._has_forwarded = False
         self._poller = select.poll()
         self._poller.register(descriptor, select.POLLIN)
 
@@ -163,7 +164,9 @@ class _Server:
 
     def _choose_cpu(self) -> None:
         """Share a lone caller's CPU, but let parallel callers spread over the others."""
-        is_parallel = self._poll() & select.POLLIN
+        # Connections have two ends and the translator, which all work at the same time.
+        is_parallel = self._has_forwarded or self._poll() & select.POLLIN
+        self._has_forwarded = False
         notifications.wake_on_callers_cpu(self._descriptor, is_enabled=not is_parallel)
 
     def _handle(self, thread: Thread | None, fields: tuple[int, ...]) -> None:
@@ -198,6 +201,7 @@ class _Server:
 
     def _forward(self, call_id: int, notification: bytearray) -> None:
         assert self._translator is not None
+        self._has_forwarded = True
         try:
             self._translator.send(notification, socket.MSG_NOSIGNAL)
         except OSError:  # The translator has exited, so the kernel would respond like this.
