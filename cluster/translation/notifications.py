@@ -71,7 +71,7 @@ class Call:
     def __init__(self, listener: int, notification: bytes) -> None:
         fields: tuple[int, ...] = NOTIFICATION.unpack(notification)
         self._id, self.thread, self.number = fields[:3]
-        self.arguments = _UNSIGNED_ARGUMENTS.unpack(notification)
+        self.arguments: tuple[int, ...] = _UNSIGNED_ARGUMENTS.unpack(notification)
         self._listener, self._memory = listener, -1
         self._pending_signals = 0
 

@@ -164,7 +164,7 @@ class _Server:
 
     def _choose_cpu(self) -> None:
         """Share a lone caller's CPU, but let parallel callers spread over the others."""
-        # Connections have two ends and the translator, which all work at the same time.
+        # A connection has a client, a server and the translator, which work at the same time.
         is_parallel = self._has_forwarded or self._poll() & select.POLLIN
         self._has_forwarded = False
         notifications.wake_on_callers_cpu(self._descriptor, is_enabled=not is_parallel)
