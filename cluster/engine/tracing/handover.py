@@ -10,11 +10,14 @@ import _thread
 import contextlib
 import ctypes
 import signal
+from collections.abc import Sequence
 from queue import SimpleQueue
 
 from cluster.engine.tracing import ptrace
 from cluster.engine.tracing.call_table import NUMBERS, OPEN_FLAGS_AT
+from cluster.engine.tracing.socket_calls import UNIX_FAMILY
 from cluster.engine.tracing.threads import Call, Thread
+from cluster.translation.seccomp_filter import INET_ADDRESS_BYTES
 
 MARK = 1 << 62
 """The kernel ignores the upper half of a register that holds a 32-bit argument."""
@@ -60,6 +63,17 @@ class Interrupter:
         self._is_serving = False
 
 
+def is_unix_connect(thread: Thread, arguments: Sequence[int]) -> bool:
+    """Whether the listener's filter selects a connect by its size, but the address has a path."""
+    _socket, address, size = arguments[:3]
+    if size & MARK or size & 0xFFFFFFFF not in INET_ADDRESS_BYTES:
+        return False
+    try:
+        return thread.read(address, len(UNIX_FAMILY)) == UNIX_FAMILY
+    except (OSError, OverflowError):  # The translator reports the error.
+        return False
+
+
 def mark(thread: Thread) -> None:
     """Mark the call of a thread that has stopped after its interruption."""
     thread.is_handed_over = False
@@ -68,6 +82,12 @@ def mark(thread: Thread) -> None:
     if (index := _BY_NUMBER.get(values[ptrace.NUMBER])) is not None:
         values[ptrace.ARGUMENTS[index]] |= MARK
         thread.registers.store()
+
+
+def remove_mark(call: Call) -> None:
+    """Restore the argument of a call that the tracer is about to skip."""
+    index = MARKED_ARGUMENT[call.name]
+    call.thread.registers.values[ptrace.ARGUMENTS[index]] = call.arguments[index] & ~MARK
 
 
 def keep_mark(call: Call) -> None:

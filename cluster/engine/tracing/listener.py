@@ -24,7 +24,6 @@ from cluster.engine.tracing import filters, handover, opening, ptrace
 from cluster.engine.tracing.call_table import NUMBERS, OPEN_CALLS, OPEN_FLAGS_AT, STAT_CALLS
 from cluster.engine.tracing.handover import Interrupter
 from cluster.engine.tracing.opening import Opener
-from cluster.engine.tracing.socket_calls import UNIX_FAMILY
 from cluster.engine.tracing.threads import Call, Handler, Thread
 from cluster.engine.tracing.views import View
 from cluster.engine.tracing.workers import Workers, start_thread
@@ -44,17 +43,6 @@ def is_supported() -> bool:
     return ptrace.IS_X86 and seccomp_filter.can_defer_signals()
 
 
-def _has_path(thread: Thread | None, fields: tuple[int, ...]) -> bool:
-    """Whether a notified connect has a Unix socket's address, which no ptrace stop has seen."""
-    _socket, address, size = fields[3:6]
-    if thread is None or size & handover.MARK:
-        return False
-    try:
-        return thread.read(address, len(UNIX_FAMILY)) == UNIX_FAMILY
-    except (OSError, OverflowError):  # The translator reports the error.
-        return False
-
-
 class Listener:
     def __init__(
         self,
@@ -66,6 +54,7 @@ class Listener:
         """Create the listener before the tracer and the container's process are forked."""
         self._translates, self._translator = translates, translator_link
         self._traces_fstat = traces_fstat
+        self.has_translator = translator_link is not None
         self._tracer_end, self._container_end = socket.socketpair()
         self.serves_opens = False
 
@@ -79,7 +68,7 @@ class Listener:
         code = filters.for_notifications(
             translates=self._translates,
             traces_fstat=self._traces_fstat,
-            has_translator=self._translator is not None,
+            has_translator=self.has_translator,
         )
         if self._translator is None:
             code += filters.ALLOW_ALL
@@ -151,10 +140,10 @@ class _Server:
                 self._choose_cpu()
             fields = _unpack(notification)
             thread = self._view.threads.get(fields[1])  # Later, an exec may have taken its ID.
-            number = fields[2]
-            if number not in self._handlers or (
-                number == _CONNECT and not _has_path(thread, fields)
-            ):
+            is_own = fields[2] in self._handlers
+            if fields[2] == _CONNECT:
+                is_own = thread is not None and handover.is_unix_connect(thread, fields[3:])
+            if not is_own:
                 self._forward(fields[0], notification)
             elif workers is None:
                 self._handle(thread, fields)

@@ -31,6 +31,7 @@ _NEVER_INTERRUPTED = {
     for name in ("socket", "bind", "listen", "getsockname", "getpeername", *STAT_CALLS)
 }
 _OPEN_FLAGS_AT = {NUMBERS[name]: at for name, at in OPEN_FLAGS_AT.items() if name in NUMBERS}
+_CONNECT = NUMBERS["connect"]
 _get_arguments = operator.itemgetter(*ptrace.ARGUMENTS)
 
 
@@ -235,10 +236,13 @@ class _Tracer:
             return
         number = values[ptrace.NUMBER]
         was_waiting = number in _NEVER_INTERRUPTED
+        has_translator = self._listener is not None and self._listener.has_translator
         if number in _OPEN_FLAGS_AT and self._listener and self._listener.serves_opens:
             flags = values[ptrace.ARGUMENTS[_OPEN_FLAGS_AT[number]]]
             # An open that really blocks has been handed over, so the tracer has seen it return.
             was_waiting = not flags & filters.NOT_NOTIFIED and last_result != -ptrace.ERESTARTSYS
+        elif number == _CONNECT and has_translator and last_result != -ptrace.ERESTARTSYS:
+            was_waiting = handover.is_unix_connect(thread, _get_arguments(values))
         if was_waiting:
             values[ptrace.RESULT] = -ptrace.ERESTARTNOINTR
             thread.registers.store()
@@ -277,6 +281,8 @@ def _enter(call: Call, result: int | None) -> None:
         result = call.run(Call.replace_arguments)
     if result is not None:
         call.release()
+        if call.name in handover.MARKED_ARGUMENT:
+            handover.remove_mark(call)
         thread.registers.skip_call(result)
     elif call.replaced or call.on_success or call.on_exit:
         thread.call = call

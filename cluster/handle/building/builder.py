@@ -73,6 +73,8 @@ class _StageImage:
         return str(self.layers.config.get("created") or meta.format_time(time.time()))
 
 
+_STEP_ANNOTATIONS = {user_emulation.ANNOTATION: user_emulation.UserEmulation.FULL.value}
+"""An owner that `sed -i` or `useradd` gets wrong would stay in the image."""
 StartPod = Callable[..., Awaitable[AsyncPod]]
 """`AsyncCluster.run`."""
 
@@ -310,6 +312,7 @@ class _Build:
         mounts = [settings.absolute(expand(target)) for target in instruction.cache_mounts()]
         cwd = settings.absolute(".")
         inputs = [command, settings.variables, settings.user, cwd, mounts, instruction.flags]
+        inputs.append(_STEP_ANNOTATIONS)  # Steps that ran without them may have wrong owners.
         key = json.dumps([image.layers.diff_ids, *inputs], sort_keys=True)
         cached = (await self._node.ask(requests.FindCached(key))).image
         if cached is not None and self._options.uses_cache:
@@ -324,8 +327,7 @@ class _Build:
             mounts={path: Mount.scratch() for path in mounts},
             namespace=self._options.namespace,
             labels={_STEP_LABEL: str(instruction.line)},
-            # An owner that `sed -i` or `useradd` gets wrong would stay in the image.
-            annotations={user_emulation.ANNOTATION: user_emulation.UserEmulation.FULL.value},
+            annotations=_STEP_ANNOTATIONS,
             container={"imagePullPolicy": "Never", "workingDir": cwd},
             spec={"nodeName": self._node.node, "securityContext": await self._security(image)},
             lifetime_s=_STEP_S,

@@ -86,6 +86,18 @@ def send_to_a_unix_path():
         client = socket.socket(fileno=os.dup(socket.socket(socket.AF_UNIX).detach()))
         client.connect(path)
         assert server.accept() and client.getpeername() == path
+    import ctypes, signal
+    libc, client = ctypes.CDLL(None, use_errno=True), socket.socket(socket.AF_UNIX)
+    for size in (1, 128):
+        address = struct.pack("H126s", socket.AF_UNIX, b"/tmp/sssssssss")
+        assert libc.connect(client.fileno(), address, size) == -1
+        assert ctypes.get_errno() == errno.EINVAL
+    # Python would report an interrupted connect as a success.
+    signal.signal(signal.SIGALRM, lambda *_: None)
+    signal.setitimer(signal.ITIMER_REAL, 0.001, 0.001)
+    for _ in range(300):
+        assert fails(client.connect, "/tmp/missing1") == "ENOENT"
+    signal.setitimer(signal.ITIMER_REAL, 0)
     receiver, sender = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in "ab")
     receiver.bind("/tmp/notify")
     assert sender.sendmsg([b"a", b"b"], [], 0, "/tmp/notify") == 2 and receiver.recv(9) == b"ab"

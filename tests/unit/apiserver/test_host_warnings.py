@@ -295,7 +295,7 @@ def test_a_request_for_forbidden_host_files_gets_a_warning(api: Any, is_allowed:
     [
         ({"raykube.dev/emulate-user": "false"}, "use raykube.dev/emulate-users"),
         ({"raykube.io/emulate-users": "false"}, "use raykube.dev/emulate-users"),
-        ({"raykube.dev/emulate-users": "False"}, "containers cannot start with this value"),
+        ({"raykube.dev/emulate-users": "False"}, "starts no container with this value"),
         ({"raykube.dev/emulate-users": "full", "example.org/emulator": "x"}, ""),
     ],
 )
