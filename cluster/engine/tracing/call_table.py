@@ -62,8 +62,6 @@ class Last(IntEnum):
     The members are parts of cache keys, and a plain `Enum` computes its hash in Python.
     """
 
-    __hash__ = int.__hash__
-
     FOLLOW = auto()
     KEEP = auto()
     """Follow the link only if the path has a trailing slash."""

@@ -23,7 +23,10 @@ MARK = 1 << 62
 """The kernel ignores the upper half of a register that holds a 32-bit argument."""
 MARKED_ARGUMENT = OPEN_FLAGS_AT | {"connect": 2}
 """The index of the flags, or of the size of the address, by the call's name."""
-_BY_NUMBER = {NUMBERS[name]: index for name, index in MARKED_ARGUMENT.items() if name in NUMBERS}
+MARKED_BY_NUMBER = {
+    NUMBERS[name]: index for name, index in MARKED_ARGUMENT.items() if name in NUMBERS
+}
+CONNECT = NUMBERS["connect"]
 _REPEAT_S = 0.002
 
 
@@ -79,7 +82,7 @@ def mark(thread: Thread) -> None:
     thread.is_handed_over = False
     thread.registers.load()
     values = thread.registers.values
-    if (index := _BY_NUMBER.get(values[ptrace.NUMBER])) is not None:
+    if (index := MARKED_BY_NUMBER.get(values[ptrace.NUMBER])) is not None:
         values[ptrace.ARGUMENTS[index]] |= MARK
         thread.registers.store()
 

@@ -32,7 +32,6 @@ from cluster.translation.notifications import CONTINUE, NOTIFICATION_BYTES, RECE
 
 _CALLS_PER_CPU_CHOICE = 64
 """The number of calls after which the listener checks whether several threads are calling."""
-_CONNECT = NUMBERS["connect"]
 _unpack = notifications.NOTIFICATION.unpack
 _pack_response = notifications.RESPONSE.pack
 
@@ -116,7 +115,7 @@ class _Server:
         self._view = view
         self._handlers = {NUMBERS[name]: (name, handlers[name]) for name in STAT_CALLS}
         self._handlers |= {NUMBERS[name]: (name, self._open) for name in OPEN_CALLS}
-        self._handlers[_CONNECT] = "connect", self._hand_over
+        self._handlers[handover.CONNECT] = "connect", self._hand_over
         self._translator = translator_link
         self._interrupter = interrupter
         self._has_forwarded = False
@@ -141,7 +140,7 @@ class _Server:
             fields = _unpack(notification)
             thread = self._view.threads.get(fields[1])  # Later, an exec may have taken its ID.
             is_own = fields[2] in self._handlers
-            if fields[2] == _CONNECT:
+            if fields[2] == handover.CONNECT:
                 is_own = thread is not None and handover.is_unix_connect(thread, fields[3:])
             if not is_own:
                 self._forward(fields[0], notification)

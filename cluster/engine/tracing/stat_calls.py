@@ -15,6 +15,7 @@ from cluster.engine.system.file_owners import Ownership
 from cluster.engine.tracing.call_table import (
     AT_FDCWD,
     AT_SYMLINK_NOFOLLOW,
+    FILE_TUPLES,
     FILES,
     NUMBERS,
     Last,
@@ -51,11 +52,8 @@ _RESULTS = {
     **{name: (_STAT, FILES[name].following) for name in ("stat", "lstat", "fstat", "newfstatat")},
     "statx": (_STATX, 4),
 }
-_INDEXES = {
-    name: (FILES[name].descriptor, FILES[name].path, FILES[name].flags) for name in _RESULTS
-}
 _THROUGH_PROC = (b"/dev/fd/", b"/dev/std", b"/proc/self/", b"/proc/thread-self/")
-_FOLLOW, _KEEP = Last.FOLLOW, Last.KEEP
+_KEEP = Last.KEEP
 _NEWFSTATAT, _STATX_NUMBER = NUMBERS["newfstatat"], NUMBERS["statx"]
 _syscall = ctypes.CDLL(None, use_errno=True).syscall
 
@@ -123,7 +121,7 @@ class StatCalls:
 
     def _correct_if_necessary(self, call: Call) -> int | None:
         view, thread, arguments = self._view, call.thread, call.arguments
-        descriptor_at, path_at, flags_at = _INDEXES[call.name]
+        descriptor_at, path_at, last, flags_at = FILE_TUPLES[call.name]
         descriptor = AT_FDCWD if descriptor_at is None else call.integer(descriptor_at)
         pointer = 0 if path_at is None else arguments[path_at]
         path = thread.read_string(pointer) if pointer else b""
@@ -133,9 +131,9 @@ class StatCalls:
             return self._correct_open_file(call, is_root=is_root)
         if is_root and view.needs_no_correction(thread, descriptor, path):
             return None
-        flags = 0 if flags_at is None else arguments[flags_at]
-        keeps_link = call.name == "lstat" or flags & AT_SYMLINK_NOFOLLOW
-        target = view.resolve(thread, descriptor, path, _KEEP if keeps_link else _FOLLOW)
+        if flags_at is not None and arguments[flags_at] & AT_SYMLINK_NOFOLLOW:
+            last = _KEEP
+        target = view.resolve(thread, descriptor, path, last)
         # A path such as /dev/stdin leads through /proc/self, which the tracer cannot follow.
         is_direct = not path.startswith(_THROUGH_PROC)
         has_same_root = view.is_uniform or view.has_usual_root(thread)

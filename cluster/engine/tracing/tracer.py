@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from actors import process_files
 from cluster.engine.system import linux
 from cluster.engine.tracing import filters, handover, id_calls, ptrace
-from cluster.engine.tracing.call_table import NUMBERS, OPEN_FLAGS_AT, STAT_CALLS
+from cluster.engine.tracing.call_table import NUMBERS, STAT_CALLS
 from cluster.engine.tracing.credentials import Credentials, Ids
 from cluster.engine.tracing.listener import Listener
 from cluster.engine.tracing.ptrace import CONTINUE, UNTIL_SYSCALL
@@ -30,8 +30,6 @@ _NEVER_INTERRUPTED = {
     NUMBERS.get(name)
     for name in ("socket", "bind", "listen", "getsockname", "getpeername", *STAT_CALLS)
 }
-_OPEN_FLAGS_AT = {NUMBERS[name]: at for name, at in OPEN_FLAGS_AT.items() if name in NUMBERS}
-_CONNECT = NUMBERS["connect"]
 _get_arguments = operator.itemgetter(*ptrace.ARGUMENTS)
 
 
@@ -236,13 +234,16 @@ class _Tracer:
             return
         number = values[ptrace.NUMBER]
         was_waiting = number in _NEVER_INTERRUPTED
-        has_translator = self._listener is not None and self._listener.has_translator
-        if number in _OPEN_FLAGS_AT and self._listener and self._listener.serves_opens:
-            flags = values[ptrace.ARGUMENTS[_OPEN_FLAGS_AT[number]]]
-            # An open that really blocks has been handed over, so the tracer has seen it return.
-            was_waiting = not flags & filters.NOT_NOTIFIED and last_result != -ptrace.ERESTARTSYS
-        elif number == _CONNECT and has_translator and last_result != -ptrace.ERESTARTSYS:
-            was_waiting = handover.is_unix_connect(thread, _get_arguments(values))
+        listener = self._listener
+        # A call that really blocks has been handed over, so the tracer has seen it return.
+        if listener is not None and last_result != -ptrace.ERESTARTSYS:
+            arguments = _get_arguments(values)
+            if number == handover.CONNECT:
+                is_selected = listener.has_translator
+                was_waiting = is_selected and handover.is_unix_connect(thread, arguments)
+            elif number in handover.MARKED_BY_NUMBER and listener.serves_opens:
+                flags = arguments[handover.MARKED_BY_NUMBER[number]]
+                was_waiting = not flags & filters.NOT_NOTIFIED
         if was_waiting:
             values[ptrace.RESULT] = -ptrace.ERESTARTNOINTR
             thread.registers.store()
