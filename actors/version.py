@@ -1,3 +1,3 @@
 """The version of raykube. It is in the lowest layer so that every package can import it."""
 
-VERSION = "0.4.0"
+VERSION = "0.5.0"
