@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import os
+import platform
 import subprocess
 import sys
 from functools import partial
@@ -11,11 +13,12 @@ from pathlib import Path
 from typing import Any
 
 import click
+from releases import LATEST, RELEASES
 
 from cluster.cli.options import OUTPUT
 from cluster.cli.tables import lines
 from release import publishing
-from release.runner import PASSED, Result, Runner, Stage
+from release.runner import Runner, Stage, Step
 from release.stages import ROOT, Inputs, stages
 
 _FILE = click.Path(exists=True, dir_okay=False, resolve_path=True)
@@ -25,13 +28,19 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @click.command()
 @click.argument("names", nargs=-1, metavar="[STAGE]...")
 @click.option("--status", is_flag=True, help="Print each stage's latest result, and run nothing.")
+@click.option(
+    "--record", is_flag=True, help="Write the results so far to the docs, for other hosts."
+)
 @click.option("--publish", is_flag=True, help="Write this commit's measurements to the docs.")
 @click.option("--note", default="", help="With --publish: the conditions of the conformance run.")
 @click.option("--again", is_flag=True, help="Repeat steps that have passed at this commit.")
+@click.option("--keep", is_flag=True, help="Skip steps that have passed at earlier commits too.")
+@click.option("--step", "step_text", default="", metavar="TEXT",
+              help="Run only the steps whose name contains TEXT.")  # fmt: skip
 @click.option("--results", type=click.Path(file_okay=False, resolve_path=True, path_type=Path),
               default=ROOT / ".release", help="The directory for results and logs.")  # fmt: skip
 @click.option("--seeds", type=click.IntRange(1), default=500, help="Seeds for each store size.")
-@click.option("--peer", type=_FILE, help="The kubeconfig of a disposable Kubernetes 1.36 cluster.")
+@click.option("--peer", type=_FILE, help="The kubeconfig of a disposable Kubernetes cluster.")
 @click.option("--api-peer", type=_FILE, help="The kubeconfig of a peer without controllers.")
 @click.option("--e2e", type=_FILE, help="The e2e.test executable of Kubernetes 1.36.")
 @click.option("--node-tests", type=_FILE, help="An executable of the API-only e2e_node tests.")
@@ -43,61 +52,99 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @click.option("--charts", type=_DIRECTORY, help="Has the charts of docs/internals/chart-tests.md.")
 @OUTPUT
 def main(
-    names: tuple[str, ...], *, status: bool, publish: bool, again: bool, results: Path, output: str,
-    note: str, **inputs: Any,
-) -> None:  # fmt: skip
+    names: tuple[str, ...],
+    *,
+    status: bool,
+    record: bool,
+    publish: bool,
+    note: str,
+    again: bool,
+    keep: bool,
+    step_text: str,
+    results: Path,
+    output: str,
+    **inputs: Any,
+) -> None:
     """Run each STAGE, or all stages, and report them as passed, failed or not run.
 
     Steps that have passed at this commit are skipped, so the same command resumes an interrupted
-    check. The exit code is 0 only if all selected stages have passed at this commit.
+    check. The exit code is 0 only if all selected stages have passed at this commit or, with
+    --keep, at a commit since the last release.
     """
-    commit = _git("rev-parse", "HEAD")
-    known = {stage.name: stage for stage in stages(Inputs(**inputs), commit)}
+    known = {stage.name: stage for stage in stages(Inputs(**inputs))}
     if unknown := [name for name in names if name not in known]:
         raise click.UsageError(f"unknown stage {unknown[0]!r}: choose from {', '.join(known)}")
-    runner, rows = Runner(ROOT, results, commit, partial(click.echo, err=True)), {}
-    if publish:
-        if names or status or again:
-            raise click.UsageError("--publish takes no STAGE, --status or --again")
-        _publish(runner, known, note)
-        return
-    if note:
+    if note and not publish:
         raise click.UsageError("--note needs --publish")
-    for stage in (known[name] for name in names or known):
-        if status:
-            rows[stage.name] = runner.result(stage)
-            continue
-        if _git("status", "--porcelain") or _git("rev-parse", "HEAD") != commit:
-            raise click.ClickException(f"the files differ from {commit[:8]}: commit them and retry")
-        rows[stage.name] = runner.run(stage, again=again)
-        if stage.name == "benchmarks" and not stage.missing and rows[stage.name].status == PASSED:
-            rows[stage.name] = _save_measurements(runner, stage)
-    if output == "json":
-        click.echo(json.dumps({name: dataclasses.asdict(row) for name, row in rows.items()}))
-    else:
-        table = [(name, row.status, row.commit[:8], row.detail) for name, row in rows.items()]
-        click.echo(lines([("STAGE", "RESULT", "COMMIT", ""), *table]))
-    sys.exit(any((row.status, row.commit) != (PASSED, commit) for row in rows.values()))
+    if again and keep:
+        raise click.UsageError("--again and --keep exclude each other")
+    runner = _create_runner(results)
+    if record or publish:
+        if names or status or again or keep or step_text:
+            raise click.UsageError("--record and --publish cover all stages, and run none")
+        _write_docs(runner, known, publish=publish, note=note)
+        return
+    selected = [known[name] for name in names or known]
+    if not any(step_text in step.name for stage in selected for step in stage.steps):
+        choices = "\n".join(step.name for stage in selected for step in stage.steps)
+        raise click.UsageError(f"no step's name contains {step_text!r}. The names are:\n{choices}")
+    if not status:
+        for stage in selected:
+            steps = stage.steps if again else runner.pending(stage, keep=keep)
+            _run_stage(runner, stage, [step for step in steps if step_text in step.name])
+    _print_results(runner, selected, output)
+    sys.exit(any(runner.pending(stage, keep=keep) for stage in selected))
 
 
 def _git(*words: str) -> str:
     return subprocess.check_output(["git", *words], cwd=ROOT, text=True).strip()
 
 
-def _save_measurements(runner: Runner, stage: Stage) -> Result:
-    try:
-        publishing.save(runner, stage)
-    except (OSError, ValueError) as error:
-        runner.fail(stage, f"{error}: repeat the stage with --again")
-    return runner.result(stage)
+def _create_runner(results: Path) -> Runner:
+    commit = _git("rev-parse", "HEAD")
+    earlier_commits = _git("rev-list", f"{RELEASES[LATEST]}..HEAD").split()
+    kernel = ".".join(platform.release().split(".")[:2])
+    host = f"{len(os.sched_getaffinity(0))} cores, {platform.machine()}, Linux {kernel}"
+    return Runner(ROOT, results, commit, partial(click.echo, err=True), earlier_commits, host)
 
 
-def _publish(runner: Runner, known: dict[str, Stage], note: str) -> None:
+def _run_stage(runner: Runner, stage: Stage, steps: list[Step]) -> None:
+    if stage.missing or not steps:
+        return
+    for step in steps:
+        if _git("status", "--porcelain") or _git("rev-parse", "HEAD") != runner.commit:
+            raise click.ClickException(
+                f"the files differ from {runner.commit[:8]}: commit them and retry"
+            )
+        runner.run(stage, step)
+    if stage.name == "benchmarks" and runner.has_passed_now(stage):
+        try:
+            publishing.save(runner, stage)
+        except (OSError, ValueError) as error:
+            runner.fail(stage, f"{error}: repeat the stage")
+
+
+def _print_results(runner: Runner, selected: list[Stage], output: str) -> None:
+    results = {stage.name: runner.result(stage) for stage in selected}
+    if output == "json":
+        click.echo(json.dumps({name: dataclasses.asdict(each) for name, each in results.items()}))
+        return
+    table = [("STAGE", "RESULT", "COMMITS", "")]
+    for name, result in results.items():
+        commits = ",".join(commit[:8] for commit in result.commits)
+        table.append((name, result.status, commits, result.detail))
+    click.echo(lines(table))
+
+
+def _write_docs(runner: Runner, known: dict[str, Stage], *, publish: bool, note: str) -> None:
     try:
-        publishing.require_stages(runner, known.values(), _git("rev-list", "HEAD").split())
-        publishing.publish(runner, known["benchmarks"], known["conformance"], note)
+        if publish:
+            publishing.require_stages(runner, known.values())
+            publishing.publish(runner, known, note)
+        else:
+            publishing.record(runner, known)
     except (OSError, ValueError) as error:
-        raise click.ClickException(f"failed to publish the measurements: {error}") from None
+        raise click.ClickException(f"failed to write the results to the docs: {error}") from None
 
 
 if __name__ == "__main__":

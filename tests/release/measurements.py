@@ -53,7 +53,8 @@ def page(results: Results, conformance: str) -> str:
         "all loads, with CPU time and memory. `scripts/bench` lists further benchmarks.",
         "## Conformance",
         f"{conformance} The command is `scripts/release-check conformance`. "
-        f"[The full results]({TABLE}) have the suite's version and each test's result.",
+        f"[The full results]({TABLE}) have the suite's version and each test's result. "
+        "[The record of the release check](release-check.json) has the commit of each other step.",
     ]
     for benchmark in BENCHMARKS:
         paragraphs += [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}"]

@@ -6,18 +6,20 @@ import os
 import re
 import shutil
 import tomllib
+import zlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from shlex import join, quote
 
 import capabilities
+from actors.version import VERSION
 from fresh_host.system import ACCOUNTS
 from release.benchmarks import BENCHMARKS, Benchmark
 from release.runner import Stage, Step
 
 ROOT = Path(__file__).parents[2]
-_SOME_PASSED = r"\d+ passed"
+_SOME_PASSED = r"\d+ passed(, \d+ \w+)*"
 _NONE_SKIPPED = r"\d+ passed(?!.*skipped)"
 _INSTALLERS = ("wheel", "git", "uv-tool")
 _PROFILE_TESTS = [
@@ -34,6 +36,20 @@ _UPGRADE_TESTS = [
     "tests/behaviour/lifecycle/test_old_releases.py",
     "tests/resilience/test_store_upgrade.py",
 ]
+_MORE_TESTS = (
+    # Concurrent experiments fill a small host. Next to other tests, they become Undecided.
+    "tests/behaviour/hosts/test_database_examples.py",
+    "tests/behaviour/cluster/test_workload_matrix.py",
+    "tests/behaviour/hosts/test_[a-e]*.py",
+    "tests/behaviour/hosts/test_[f-m]*.py",
+    "tests/behaviour/hosts/test_[n-z]*.py",
+    "tests/behaviour/cluster/test_*.py",
+    "tests/behaviour/lifecycle/test_*.py",
+    "tests/behaviour/handle/test_*.py",
+    "tests/behaviour/**/test_*.py",
+    "tests/**/test_*.py",
+)
+"""The steps for the tests that are marked `more`. A file belongs to its first matching pattern."""
 
 
 @dataclass(frozen=True)
@@ -52,7 +68,7 @@ class Inputs:
     charts: str | None = None
 
 
-def stages(inputs: Inputs, commit: str) -> list[Stage]:
+def stages(inputs: Inputs) -> list[Stage]:
     needs_root = "" if capabilities.has("network-namespaces") else "needs root"
     needs_peer = "" if inputs.peer else "needs --peer"
     peer = quote(inputs.peer or "")
@@ -63,12 +79,12 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
     )
     return [
         Stage("tests", [Step("scripts/check"), *_suite()], needs_root),
-        Stage("seeds", _simulations(inputs.seeds, commit)),
+        Stage("seeds", _simulations(inputs.seeds)),
         Stage("planted", [Step(f"scripts/{command}") for command in planted], needs_root),
         Stage("profiles", [_test(path) for path in _PROFILE_TESTS], needs_root),
         Stage(
             "coverage",
-            [Step("scripts/coverage", r"of the source: [1-9]")],
+            [Step("scripts/coverage", r"of the source: [1-9].*")],
             needs_root or _needs_python("3.14"),
         ),
         Stage("site", [Step("scripts/site", "Documentation built")]),
@@ -83,11 +99,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
         Stage("episodes", [_test(_EPISODES, "RAYKUBE_EPISODES=1000 ")], needs_root),
         Stage("guests", [_test(_GUESTS)], needs_root),
         Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
-        Stage(
-            "differential",
-            [Step(f"scripts/fuzz differential --peer {quote(inputs.api_peer or '')}")],
-            "" if inputs.api_peer else "needs --api-peer",
-        ),
+        _differential(inputs.api_peer),
         Stage(
             "benchmarks",
             [_benchmark(each, peer) for each in BENCHMARKS],
@@ -100,23 +112,26 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
 
 def _suite() -> list[Step]:
     """Split the tests, so that resuming after a failure does not repeat hours of them."""
-    others = " ".join(f"--ignore={path}" for path in (*_PROFILE_TESTS, *_UPGRADE_TESTS, _GUESTS))
-    hosts = "tests/behaviour/hosts"
-    # Concurrent experiments fill a small host. Next to other tests, they become Undecided.
-    databases = f"{hosts}/test_database_examples.py"
-    workloads = "tests/behaviour/cluster/test_workload_matrix.py"
-    parts = (
-        "-m 'not more'",
-        f"-m more {databases}",
-        f"-m more {workloads}",
-        f"-m more {hosts} --ignore={databases}",
-        f"-m more --ignore={hosts} --ignore={workloads}",
-    )
-    return [Step(f"scripts/test --all -rfEs {part} {others}", _SOME_PASSED) for part in parts]
+    taken = {*_PROFILE_TESTS, *_UPGRADE_TESTS, _GUESTS}  # Other stages run these files.
+    command = "scripts/test --all -rfEs -m"
+    ignored = " ".join(f"--ignore={path}" for path in sorted(taken))
+    steps = [Step(f"{command} 'not more' {ignored}", _SOME_PASSED, "the default suite")]
+    for pattern in _MORE_TESTS:
+        paths = {str(path.relative_to(ROOT)) for path in ROOT.glob(pattern)} - taken
+        taken |= paths
+        steps.append(
+            Step(f"{command} more {join(sorted(paths))}", _SOME_PASSED, f"more in {pattern}")
+        )
+    return steps
 
 
 def _test(path: str, variables: str = "") -> Step:
     return Step(f"{variables}scripts/test {path}", _NONE_SKIPPED)
+
+
+def _test_with_directory(path: str, variable: str, directory: str | None) -> Step:
+    command = f"scripts/test {path}"
+    return Step(f"{variable}={quote(directory or '')} {command}", _NONE_SKIPPED, command)
 
 
 def _benchmark(benchmark: Benchmark, peer: str) -> Step:
@@ -126,12 +141,18 @@ def _benchmark(benchmark: Benchmark, peer: str) -> Step:
     if benchmark.peer_mode:
         inner = quote(command.replace("KUBECONFIG", '"$PEER"'))
         command = f"scripts/with-peer {benchmark.peer_mode} bash -ec {inner}"
-    return Step(command.replace("KUBECONFIG", peer), '"figure"')
+    return Step(command.replace("KUBECONFIG", peer), '"figure"', benchmark.title)
 
 
-def _simulations(count: int, commit: str) -> list[Step]:
-    """Derive the seeds from the commit, so that each release tries new ones."""
-    first = int(commit[:7], 16)
+def _differential(peer: str | None) -> Stage:
+    command = "scripts/fuzz differential"
+    step = Step(f"{command} --peer {quote(peer or '')}", label=command)
+    return Stage("differential", [step], "" if peer else "needs --api-peer")
+
+
+def _simulations(count: int) -> list[Step]:
+    """Derive the seeds from the version: each release tries new ones, and a fix keeps them."""
+    first = zlib.crc32(VERSION.encode())
     return [
         Step(
             f"scripts/simulate {part} --seeds {first}..{first + max(1, count // cost) - 1}"
@@ -176,26 +197,32 @@ def _needs_python(version: str) -> str:
 
 
 def _charts(directory: str | None, needs_root: str) -> Stage:
-    variables = f"RAYKUBE_CHARTS={quote(directory or '')} "
     # Each worker would start a cluster of its own.
-    steps = [_test(f"-n 0 {path}", variables) for path in _CHART_TESTS]
+    steps = [
+        _test_with_directory(f"-n 0 {path}", "RAYKUBE_CHARTS", directory) for path in _CHART_TESTS
+    ]
     return Stage("charts", steps, needs_root if directory else "needs --charts")
 
 
 def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
     def suite(name: str, executable: str | None, option: str, passed: str) -> Stage:
         arguments = join([name, executable or "", inputs.images or "", inputs.registries or ""])
-        step = Step(f"tests/release/upstream.sh {arguments}", rf"\b{passed} Passed \| 0 Failed")
+        evidence = rf"\b{passed} Passed \| 0 Failed"
+        step = Step(f"tests/release/upstream.sh {arguments}", evidence, f"upstream.sh {name}")
         return Stage(name, [step], needs_root if executable else f"needs {option}")
 
     assets = "KUBEBUILDER_ASSETS=$(.venv/bin/raykube envtest path); export KUBEBUILDER_ASSETS"
-    go_tests = [
-        Step(f"{assets}; cd {quote(os.path.dirname(path))}; {quote(path)} -test.v", "--- PASS")
+    # One step runs all executables, so that its result is found without the option too.
+    go_commands = [
+        f"cd {quote(os.path.dirname(path))}; {quote(path)} -test.v 2>&1"
+        " | awk '{print} /--- PASS/ {passed = 1} END {exit !passed}'"
         for path in inputs.go_tests
     ]
-    histories = _test(
+    go_tests = Step("; ".join([assets, *go_commands]), "--- PASS.*", "Go tests that use envtest")
+    histories = _test_with_directory(
         "tests/unit/lab/verify/consistency/test_published_histories.py",
-        f"RAYKUBE_HISTORIES={quote(inputs.histories or '')} ",
+        "RAYKUBE_HISTORIES",
+        inputs.histories,
     )
     return [
         suite("conformance", inputs.e2e, "--e2e", "446"),
@@ -204,6 +231,6 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         suite("e2e", inputs.e2e, "--e2e", r"\d{3,}"),
         suite("e2e-network", inputs.e2e, "--e2e", "6"),
         suite("e2e-host", inputs.e2e, "--e2e", "1"),
-        Stage("go-tests", go_tests, "" if go_tests else "needs --go-test"),
+        Stage("go-tests", [go_tests], "" if go_commands else "needs --go-test"),
         Stage("histories", [histories], "" if inputs.histories else "needs --histories"),
     ]

@@ -49,6 +49,17 @@ def read(results: Path, stage: str) -> Report:
     return Report(stage, version, sha256, outcomes)
 
 
+def read_table(path: Path, stage: str) -> Report:
+    """Read a stage's report from the output of `format_table`. Raises ValueError without one."""
+    rows = csv.reader(io.StringIO(path.read_text() if path.exists() else ""))
+    own_rows = [row[1:] for row in rows if row[:1] == [stage]]
+    if len(own_rows) < 2:
+        raise ValueError(f"{path.name} has no tests of {stage}: repeat that stage with --again")
+    (_, version, digest), *tests = own_rows
+    outcomes = [Outcome(test, result, reason) for result, test, reason in tests]
+    return Report(stage, version, digest.removeprefix("sha256:"), outcomes)
+
+
 def _read_outcome(case: ElementTree.Element) -> Outcome | None:
     """Return None for an entry that is not a test, or that the stage did not select."""
     name = case.attrib["name"]

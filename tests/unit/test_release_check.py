@@ -1,46 +1,101 @@
-"""A release check resumes, and reports only what it has run at a commit."""
+"""A release check resumes, also on another host, and reports only what has run."""
 
 from __future__ import annotations
 
 import re
+import shlex
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from release.__main__ import main
-from release.runner import FAILED, NOT_RUN, PASSED, Runner, Stage, Step
+from release.runner import FAILED, NOT_RUN, PASSED, RECORD, Runner, Stage, Step
 from release.stages import ROOT, Inputs, stages
 
 COUNTED = Step("printf x >> runs")
+NO_INPUTS = Inputs(1, None, None, None, (), None)
 
 
-def runner(directory: Path, commit: str = "a") -> Runner:
-    return Runner(directory, directory / "results", commit, print)
+def runner(directory: Path, commit: str = "a", *earlier_commits: str) -> Runner:
+    return Runner(directory, directory / "results", commit, print, earlier_commits)
+
+
+def resume(check: Runner, stage: Stage, *, keep: bool = False) -> str:
+    for step in check.pending(stage, keep=keep):
+        check.run(stage, step)
+    return check.result(stage).status
 
 
 def test_only_steps_that_passed_at_the_same_commit_are_skipped(tmp_path: Path) -> None:
     stage = Stage("some", [Step("test -e fixed"), COUNTED])
-    assert runner(tmp_path).run(stage).status == FAILED
+    assert resume(runner(tmp_path), stage) == FAILED
     (tmp_path / "fixed").touch()
-    assert runner(tmp_path).run(stage).status == PASSED
+    assert resume(runner(tmp_path), stage) == PASSED
     assert (tmp_path / "runs").read_text() == "x"
-    assert runner(tmp_path, "b").result(stage).commit == "a"
-    assert runner(tmp_path, "b").run(stage).commit == "b"
-    runner(tmp_path, "b").run(stage, again=True)
-    assert (tmp_path / "runs").read_text() == "xxx"
+    later = runner(tmp_path, "b", "a")
+    assert not later.has_passed_now(stage)
+    resume(later, stage)
+    assert later.has_passed_now(stage)
+    assert (tmp_path / "runs").read_text() == "xx"
 
 
-def test_an_interrupted_stage_is_not_run_and_resumes(tmp_path: Path) -> None:
+def test_after_a_fix_the_steps_that_passed_earlier_can_be_kept(tmp_path: Path) -> None:
+    stage = Stage("some", [Step("test -e fixed"), COUNTED])
+    resume(runner(tmp_path), stage)
+    (tmp_path / "fixed").touch()
+    later = runner(tmp_path, "b", "a")
+    assert later.result(stage).status == FAILED
+    assert resume(later, stage, keep=True) == PASSED
+    assert later.result(stage).commits == ["b", "a"]
+    assert (tmp_path / "runs").read_text() == "x"
+
+
+def test_a_pass_of_another_branch_or_release_does_not_count(tmp_path: Path) -> None:
+    stage = Stage("some", [COUNTED])
+    resume(runner(tmp_path), stage)
+    unrelated = runner(tmp_path, "b")
+    assert unrelated.result(stage).status == NOT_RUN
+    assert unrelated.pending(stage, keep=True) == [COUNTED]
+
+
+def test_a_new_step_keeps_a_stage_from_passing(tmp_path: Path) -> None:
+    resume(runner(tmp_path), Stage("some", [COUNTED]))
+    result = runner(tmp_path).result(Stage("some", [COUNTED, Step("true")]))
+    assert (result.status, result.detail) == (NOT_RUN, "1 of 2 steps passed")
+
+
+def test_another_host_continues_from_the_record_and_its_failure_replaces_a_pass(
+    tmp_path: Path,
+) -> None:
+    probe = Step("test ! -e broken")
+    stage = Stage("some", [COUNTED, probe])
+    first = runner(tmp_path)
+    first.run(stage, probe)
+    (tmp_path / RECORD).parent.mkdir(parents=True)
+    (tmp_path / RECORD).write_text(first.format_record([stage]))
+
+    second = replace(runner(tmp_path, "b", "a"), directory=tmp_path / "other host")
+    assert second.pending(stage, keep=True) == [COUNTED]
+    assert resume(second, stage, keep=True) == PASSED
+    (tmp_path / "broken").touch()
+    second.run(stage, probe)
+    assert second.result(stage).status == FAILED
+    assert str(tmp_path) not in second.format_record([stage])
+
+
+def test_an_interrupted_repetition_is_not_run_and_resumes(tmp_path: Path) -> None:
     def interrupt(line: str) -> None:
-        if line.startswith("some: true"):
-            raise KeyboardInterrupt
+        raise KeyboardInterrupt
 
-    stage = Stage("some", [COUNTED, Step("true")])
+    last = Step("true")
+    stage = Stage("some", [COUNTED, last])
+    resume(runner(tmp_path), stage)
     with pytest.raises(KeyboardInterrupt):
-        Runner(tmp_path, tmp_path / "results", "a", interrupt).run(stage)
+        replace(runner(tmp_path), report=interrupt).run(stage, last)
     assert runner(tmp_path).result(stage).status == NOT_RUN
-    assert runner(tmp_path).run(stage).status == PASSED
+    assert resume(runner(tmp_path), stage) == PASSED
     assert (tmp_path / "runs").read_text() == "x"
 
 
@@ -49,22 +104,38 @@ def test_an_interrupted_stage_is_not_run_and_resumes(tmp_path: Path) -> None:
     [("12 passed in 1s", PASSED), ("12 passed, 1 skipped in 1s", FAILED), ("3 skipped", FAILED)],
 )
 def test_a_skipped_host_profile_fails_its_stage(tmp_path: Path, summary: str, status: str) -> None:
-    known = {stage.name: stage for stage in stages(Inputs(1, None, None, None, (), None), "1")}
+    known = {stage.name: stage for stage in stages(NO_INPUTS)}
     step = Step(f"echo {summary}", known["profiles"].steps[0].evidence)
-    assert runner(tmp_path).run(Stage("some", [step])).status == status
+    assert resume(runner(tmp_path), Stage("some", [step])) == status
 
 
 def test_the_stages_name_files_that_exist() -> None:
-    inputs = Inputs(1, None, None, None, (), None)
-    commands = " ".join(step.command for stage in stages(inputs, "1") for step in stage.steps)
+    commands = " ".join(step.command for stage in stages(NO_INPUTS) for step in stage.steps)
     paths = re.findall(r"(?:scripts|tests)/[-\w./]+", commands)
     assert paths
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
+def test_every_test_file_is_in_a_step_that_runs_its_longer_tests() -> None:
+    commands = [step.command for stage in stages(NO_INPUTS) for step in stage.steps]
+    words = {word for command in commands for word in shlex.split(command)}
+    files = {str(path.relative_to(ROOT)) for path in ROOT.glob("tests/**/test_*.py")}
+    assert files
+    assert files - words == set()
+
+
+def test_the_names_of_steps_do_not_depend_on_the_paths_of_a_host() -> None:
+    def names(inputs: Inputs) -> list[str]:
+        return [step.name for stage in stages(inputs) for step in stage.steps]
+
+    inputs = Inputs(1, "/a", "/b", "/c", ("/d", "/e"), "/f", "/g", "/h", "/i", "/j")
+    assert names(inputs) == names(NO_INPUTS)
+
+
 @pytest.mark.needs("git-history")
 def test_a_stage_without_its_input_is_not_run_and_a_typo_is_rejected(tmp_path: Path) -> None:
-    done = CliRunner().invoke(main, ["--status", f"--results={tmp_path}", "conformance"])
+    done = CliRunner().invoke(main, [f"--results={tmp_path}", "differential"])
     assert done.exit_code == 1
-    assert re.search("conformance +not run +needs --e2e", done.output)
+    assert list(tmp_path.iterdir()) == []
     assert "choose from tests, seeds" in CliRunner().invoke(main, ["seed"]).output
+    assert "the default suite" in CliRunner().invoke(main, ["tests", "--step=defualt"]).output

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import shutil
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,8 @@ from release.runner import Runner, Stage, Step
 from release.stages import ROOT
 
 HOST = dict.fromkeys(["cpu", "cores", "memory_gb", "python", "ray", "etcd", "kubernetes"], 2)
-CONFORMANCE = Stage("conformance", [Step("true")])
+UPSTREAM = {name: Stage(name, [Step("true")]) for name in upstream_results.STAGES}
+CONFORMANCE = UPSTREAM["conformance"]
 # The entries have the form that Ginkgo 2 writes.
 JUNIT = """<testsuites><testsuite>
 <testcase name="[SynchronizedBeforeSuite]" status="passed"/>
@@ -46,16 +48,21 @@ def outputs(*api_rows: dict[str, Any]) -> list[str]:
     return ["\n".join(["a log", *map(json.dumps, [*own, {"host": HOST}])]) for own in rows.values()]
 
 
+def run(runner: Runner, stage: Stage) -> None:
+    for step in stage.steps:
+        runner.run(stage, step)
+
+
 def run_benchmarks(runner: Runner, *api_rows: dict[str, Any]) -> Stage:
     texts = enumerate(outputs(*api_rows))
     stage = Stage("benchmarks", [Step(f"echo {shlex.quote(text)} # {n}") for n, text in texts])
-    runner.run(stage)
+    run(runner, stage)
     publishing.save(runner, stage)
     return stage
 
 
 def publish(runner: Runner, stage: Stage, note: str = "") -> tuple[str, str]:
-    publishing.publish(runner, stage, CONFORMANCE, note)
+    publishing.publish(runner, UPSTREAM | {"benchmarks": stage}, note)
     return (runner.root / "README.md").read_text(), (runner.root / measurements.PAGE).read_text()
 
 
@@ -68,7 +75,7 @@ def runner(tmp_path: Path) -> Runner:
         (tmp_path / "results" / stage).mkdir(parents=True)
         (tmp_path / "results" / stage / "executable").write_text("v1.36.0\n0123\n")
         (tmp_path / "results" / stage / "junit_01.xml").write_text(JUNIT)
-    return Runner(tmp_path, tmp_path / "results", "abc", print)
+    return Runner(tmp_path, tmp_path / "results", "abc", print, ["old"])
 
 
 @pytest.mark.parametrize("slow", [row("slow", "per s", 1, 4), row("slow", "us an object", 4, 1)])
@@ -91,6 +98,7 @@ def test_the_conditions_of_the_conformance_run_follow_its_result(runner: Runner)
 
 def test_each_selected_upstream_test_is_published_with_its_result(runner: Runner) -> None:
     lines: list[str] = []
+    run(runner, UPSTREAM["e2e"])
     publish(replace(runner, report=lines.append), run_benchmarks(runner))
     table = (runner.root / measurements.PAGE).with_name(upstream_results.TABLE).read_text()
     assert [line for line in table.splitlines() if line.startswith("e2e,")] == [
@@ -104,10 +112,31 @@ def test_each_selected_upstream_test_is_published_with_its_result(runner: Runner
     )
 
 
+def test_the_results_of_upstream_tests_from_several_hosts_are_merged(runner: Runner) -> None:
+    other_host = replace(runner, directory=runner.root / "other", commit="old")
+    shutil.copytree(runner.directory, other_host.directory)
+    shutil.rmtree(runner.directory / "e2e")
+    run(other_host, UPSTREAM["e2e"])
+    publishing.record(other_host, UPSTREAM)
+    table = (runner.root / measurements.PAGE).with_name(upstream_results.TABLE)
+    _, *recorded = table.read_text().splitlines()
+
+    run(runner, CONFORMANCE)
+    publishing.record(runner, UPSTREAM)
+    _, *merged = table.read_text().splitlines()
+    assert len(recorded) == 4
+    assert merged == [line.replace("e2e", "conformance") for line in recorded] + recorded
+
+    table.unlink()
+    with pytest.raises(ValueError, match="has no tests of e2e"):
+        publishing.record(runner, UPSTREAM)
+
+
 @pytest.mark.parametrize("text", [None, JUNIT[:100], "<testsuites/>"])
 def test_nothing_is_published_without_a_report_of_each_suite(
     runner: Runner, text: str | None
 ) -> None:
+    run(runner, UPSTREAM["e2e-host"])
     path = runner.directory / "e2e-host" / "junit_01.xml"
     path.unlink()
     if text:
@@ -142,13 +171,13 @@ def test_the_capacity_is_the_largest_size_that_passed_and_the_page_has_all(runne
 
 
 def test_only_results_of_this_commit_are_published(runner: Runner) -> None:
-    other, stage = Runner(runner.root, runner.directory, "def", print), run_benchmarks(runner)
+    stage = run_benchmarks(runner)
     with pytest.raises(ValueError, match="no results for def"):
-        publish(other, stage)
+        publish(replace(runner, commit="def", earlier_commits=["abc"]), stage)
     assert "446" not in "".join(publish(runner, stage))
-    other.run(CONFORMANCE)
-    assert "as root. They ran at commit def, before" in publish(runner, stage)[0]
-    runner.run(CONFORMANCE)
+    run(replace(runner, commit="old"), CONFORMANCE)
+    assert "as root. They ran at commit old, before" in publish(runner, stage)[0]
+    run(runner, CONFORMANCE)
     assert "They ran at" not in publish(runner, stage)[0]
     assert [text.count("All 446") for text in publish(runner, stage)] == [1, 1]
     runner.fail(stage, "a repetition failed")
@@ -183,12 +212,12 @@ def test_a_release_needs_a_pass_of_every_stage_in_its_history(runner: Runner) ->
     stages = {name: Stage(name, [Step("true")]) for name in ("now", "before", "elsewhere", "never")}
     stages["broken"] = Stage("broken", [Step("false")])
     for name, commit in (("now", "abc"), ("before", "old"), ("elsewhere", "x"), ("broken", "abc")):
-        replace(runner, commit=commit).run(stages[name])
-    expected = "first: elsewhere (passed on another branch), never (not run), broken (failed)"
+        run(replace(runner, commit=commit), stages[name])
+    expected = "first: elsewhere (not run), never (not run), broken (failed)"
     with pytest.raises(ValueError, match=re.escape(expected)):
-        publishing.require_stages(runner, stages.values(), ["old"])
+        publishing.require_stages(runner, stages.values())
 
     lines: list[str] = []
     passed = [stages["now"], stages["before"]]
-    publishing.require_stages(replace(runner, report=lines.append), passed, ["old"])
-    assert lines == ["before was not run at this commit, but at old"]
+    publishing.require_stages(replace(runner, report=lines.append), passed)
+    assert lines == ["before was not repeated at this commit: it ran at old"]
