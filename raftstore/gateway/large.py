@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Any
 
+from actors import varint
 from raftstore.connection import SlicedResult
 from raftstore.gateway import convert
 from raftstore.gateway import protocol_pb2 as pb
@@ -84,16 +85,8 @@ class LargeResponse:
             is_range = isinstance(nested, RangeResult)
             header = pb.ResponseHeader(revision=nested.revision if is_range else 0)
             inner, inner_bytes = await self._plan(nested, (*path, 2, number), header)
-            prefix = (_RANGE_TAG if is_range else _TXN_TAG) + _varint(inner_bytes)
-            prefix = _RESPONSES_TAG + _varint(len(prefix) + inner_bytes) + prefix
+            prefix = (_RANGE_TAG if is_range else _TXN_TAG) + varint.encode(inner_bytes)
+            prefix = _RESPONSES_TAG + varint.encode(len(prefix) + inner_bytes) + prefix
             parts += [prefix, *inner]
             size_bytes += len(prefix) + inner_bytes
         return parts, size_bytes
-
-
-def _varint(number: int) -> bytes:
-    encoded = bytearray()
-    while number >= 0x80:
-        encoded.append(number & 0x7F | 0x80)
-        number >>= 7
-    return bytes([*encoded, number])

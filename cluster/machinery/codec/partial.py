@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from actors import varint
 from cluster.machinery import schema
 from cluster.machinery.codec import protobuf, wire
 
@@ -46,5 +47,5 @@ def encode_list(api_version: str, metadata: dict[str, Any], messages: Iterable[b
     tag = wire.tag(item, wire.BYTES)
     for message in messages:
         end = sum(wire.read_varint(message, 1))
-        parts += tag, wire.varint(end), message[:end]
+        parts += tag, varint.encode(end), message[:end]
     return protobuf.envelope(api_version, f"{KIND}List", b"".join(parts))

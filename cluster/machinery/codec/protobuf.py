@@ -9,6 +9,7 @@ from typing import Any
 
 import orjson
 
+from actors import varint
 from cluster.machinery import schema
 from cluster.machinery.codec import base64_codec, json_codec, special, wire
 from cluster.machinery.codec.layouts import (
@@ -108,13 +109,13 @@ def list_pieces(
     """
     pieces = [b"", message_of({"metadata": metadata}, api_version, kind)]
     for item in items:
-        pieces += _ITEM + wire.varint(len(item)), item
+        pieces += _ITEM + varint.encode(len(item)), item
     pieces[0] = _envelope_start(api_version, kind, sum(map(len, pieces)))
     return [*pieces, _ENVELOPE_END]
 
 
 def _envelope_start(api_version: str, kind: str, message_bytes: int) -> bytes:
-    return _envelope_type(api_version, kind) + wire.varint(message_bytes)
+    return _envelope_type(api_version, kind) + varint.encode(message_bytes)
 
 
 @lru_cache(256)
@@ -333,24 +334,24 @@ def _field_encoder(slot: Slot) -> _Encoder:
 @cache
 def _short_heads(tag: bytes) -> list[bytes]:
     """Return the tag with each length that fits in one byte."""
-    return [tag + size for size in wire.ONE_BYTE]
+    return [tag + size for size in varint.ONE_BYTE]
 
 
 def _value_encoder(number: int, name: str) -> _Encoder:
     """Return a function that encodes one value with its tag."""
     if name == "double":
         return lambda value: wire.double_field(number, float(value))
-    varint = wire.varint
+    encode_varint = varint.encode
     if name in ("bool", "int32", "int64"):
         number_tag = wire.tag(number, wire.VARINT)
-        return lambda value: number_tag + varint(int(value))
+        return lambda value: number_tag + encode_varint(int(value))
     tag = wire.tag(number, wire.BYTES)
     heads, encode_special = _short_heads(tag), _form(name)[1] if name in SPECIAL else None
 
     def text(value: Any) -> bytes:
         data = f"{value}".encode()
         size = len(data)
-        return (heads[size] if size < 0x80 else tag + varint(size)) + data
+        return (heads[size] if size < 0x80 else tag + encode_varint(size)) + data
 
     def delimited(value: Any) -> bytes:
         if encode_special is not None:
@@ -360,7 +361,7 @@ def _value_encoder(number: int, name: str) -> _Encoder:
         else:  # The encoder is looked up here, because JSON schemas are recursive.
             data = _message_encoder(name, "")(value)
         size = len(data)
-        return (heads[size] if size < 0x80 else tag + varint(size)) + data
+        return (heads[size] if size < 0x80 else tag + encode_varint(size)) + data
 
     return text if name == "string" else delimited
 

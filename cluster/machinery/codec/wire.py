@@ -5,12 +5,12 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 
+from actors import varint
 from cluster.machinery.errors import BadRequest
 
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 Value = int | bytes
 """An int for varints and fixed-width fields (raw bits), bytes for length-delimited ones."""
-ONE_BYTE = [bytes([value]) for value in range(0x80)]
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
@@ -83,34 +83,19 @@ def double(bits: int) -> float:
     return number
 
 
-def varint(value: int) -> bytes:
-    """Encode a varint. As in Go, a negative number takes ten bytes."""
-    if 0 <= value < 0x80:
-        return ONE_BYTE[value]
-    if 0 <= value < 0x4000:
-        return bytes((value & 0x7F | 0x80, value >> 7))
-    value &= 0xFFFF_FFFF_FFFF_FFFF
-    out = bytearray()
-    while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
-
-
 def tag(number: int, kind: int) -> bytes:
     """Encode the tag that precedes a field, from its number and wire type."""
-    return varint(number << 3 | kind)
+    return varint.encode(number << 3 | kind)
 
 
 def delimited(number: int, data: bytes) -> bytes:
     """Encode a length-delimited field: a string, bytes or a message."""
-    return varint(number << 3 | BYTES) + varint(len(data)) + data
+    return varint.encode(number << 3 | BYTES) + varint.encode(len(data)) + data
 
 
 def number_field(number: int, value: int) -> bytes:
     """Encode an integer or boolean field."""
-    return tag(number, VARINT) + varint(value)
+    return tag(number, VARINT) + varint.encode(value)
 
 
 def double_field(number: int, value: float) -> bytes:

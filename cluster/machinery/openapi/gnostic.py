@@ -11,6 +11,7 @@ import struct
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from actors import varint
 from cluster.machinery.codec import wire, yaml_codec
 from cluster.machinery.codec.wire import delimited
 
@@ -63,7 +64,7 @@ def _double(value: Any) -> bytes:
 
 
 def _count(value: Any) -> bytes:
-    return wire.varint(int(value))
+    return varint.encode(int(value))
 
 
 def _schema(value: Any) -> bytes:

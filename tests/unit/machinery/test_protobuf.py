@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from actors import varint
 from cluster.machinery import schema
 from cluster.machinery.codec import layouts, protobuf, wire
 from cluster.machinery.errors import BadRequest
@@ -131,7 +132,7 @@ def test_packed_numbers_are_read_like_plain_ones() -> None:
         s for s in layouts.layout("k8s.io.api.core.v1.PodSecurityContext").slots.values()
         if s.name == "supplementalGroups"
     )  # fmt: skip
-    packed = wire.delimited(slot.number, wire.varint(5) + wire.varint(300))
+    packed = wire.delimited(slot.number, varint.encode(5) + varint.encode(300))
     assert protobuf.decode_message(packed, "k8s.io.api.core.v1.PodSecurityContext") == {
         "supplementalGroups": [5, 300]
     }
