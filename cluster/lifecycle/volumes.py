@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from actors.placement import has_spot_label
 from cluster.client import Client, ClientError
 from cluster.controllers.pods import is_active, node_name
-from cluster.controllers.storage.moves.planning import CANCELLED, immobility, is_bare
+from cluster.controllers.storage.moves.planning import immobility, is_bare
 from cluster.controllers.storage.volume_protection import CLAIMS, VOLUMES, claims_of
 from cluster.lifecycle.errors import InvalidRequest, LifecycleError, NotReady
 from cluster.lifecycle.progress import Progress
@@ -80,7 +80,7 @@ def describe(volume: Object, nodes: Mapping[str, Object]) -> LocalVolume:
     move = volume_moves.move_of(volume)
     node = nodes.get(hostname)
     detail = f"the last move failed: {move.message}" if move.phase == Phase.FAILED else ""
-    if move.message == CANCELLED:
+    if move.is_cancelled:
         detail = "the last move was cancelled"
     if shared_volumes.is_shared(volume):
         detail = "shared by the nodes of its host, and cannot move"

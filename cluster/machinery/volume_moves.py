@@ -69,6 +69,8 @@ class Move:
     group: tuple[str, ...] = ()
     """The sorted names of the volumes that move together, because pods use them together."""
     message: str = ""
+    is_cancelled: bool = False
+    """Whether the move has failed only because its request was withdrawn."""
     changed_s: float = 0.0
     """The Unix time of the last change of phase."""
     failed_targets: tuple[str, ...] = ()

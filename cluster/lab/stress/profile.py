@@ -318,6 +318,14 @@ def _requests(http: Object) -> Iterator[tuple[str, str | None, dict[str, str]]]:
         yield target, body, headers
 
 
+def has_unrendered_template(http: Object) -> bool:
+    """Return whether a traffic entry's request looks like a template but is sent as written."""
+    if "variants" in http:
+        return False
+    [(target, body, headers)] = http["requests"]
+    return any("{{" in text for text in (target, body or "", *headers.values()))
+
+
 def _traffic(entry: Object, failed_percent: float, directory: Path) -> Traffic:
     name, http, rate = entry["name"], entry.get("http"), entry["requestsPerSecond"]
     if name in (OPERATOR, RAYKUBE):

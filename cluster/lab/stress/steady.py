@@ -31,7 +31,7 @@ from cluster.lab.stress import (
 )
 from cluster.lab.stress.generator_pool import GeneratorPool, Remote
 from cluster.lab.stress.load import NAMESPACE, SET_LABEL, Plan, sleep_until
-from cluster.lab.stress.profile import ObjectSet, Profile
+from cluster.lab.stress.profile import ObjectSet, Profile, has_unrendered_template
 from cluster.lab.stress.reconciliation_results import ReconciliationResults
 from cluster.lab.stress.records import (
     Load,
@@ -73,7 +73,7 @@ class SteadyLoad:
         self.monitor = UsageMonitor(profile)
         self.findings = verdict.Findings()
         for each in profile.traffic:
-            if each.http and "variants" not in each.http and "{{" in str(each.http["requests"]):
+            if each.http and has_unrendered_template(each.http):
                 text = "the request is sent as written; set http.variants to render its template"
                 self.findings.warnings.append(f"{each.name}: {text}")
         self.tracker = self._generators.pods

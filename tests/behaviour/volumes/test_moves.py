@@ -102,6 +102,8 @@ def test_a_budget_delays_the_move_and_a_cancellation_leaves_the_pod_running(
         volume = ledger.volume()
         cluster.ask(lambda api: volumes.cancel(api, [volume], Progress()))
         eventually(lambda: ledger.record.phase == Phase.FAILED)
+    nodes = {source: cluster.find("nodes", source)}
+    assert volumes.describe(ledger.volume(), nodes).detail == "the last move was cancelled"
     ledger.assert_whole_on(source)
     assert cluster.find("pods", "shared-0", "default")["metadata"]["uid"] == pod["metadata"]["uid"]
 

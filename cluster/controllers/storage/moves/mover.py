@@ -214,7 +214,7 @@ class VolumeMover(Controller):
     async def _refuse(self, group: Group, phase: Phase, message: str) -> None:
         for volume in filter(volume_moves.has_request, group.volumes):
             record = replace(volume_moves.move_of(volume), phase=phase, message=message)
-            await self._write(volume, record)
+            await self._write(volume, replace(record, is_cancelled=False))
 
     async def _advance(self, move: Move, group: Group, nodes: Nodes) -> None:
         now_s = self.clock.wall()
@@ -228,16 +228,19 @@ class VolumeMover(Controller):
                     await self._write(volume, planning.begun(previous, first, now_s))
                     return
         phase, message = first.phase, first.message
+        is_cancelled = first.is_cancelled
         if first.is_running:
             source, target = nodes.get(move.source), nodes.get(move.target)
             phase, message = planning.next_phase(first, group, source, target, now_s)
+            is_cancelled = phase == Phase.FAILED and group.request is None and source is not None
         # The scheduler must have stopped placing pods before any pod is evicted.
         if phase == Phase.STOPPING and all(each.phase == phase for each in records.values()):
             message = await self._stop_pods(group, nodes.get(move.source))
         for volume in members:
             record = records[meta.name(volume)]
             if record.id == move.id and record.is_running:
-                await self._write(volume, planning.in_phase(record, phase, message, now_s))
+                changed = planning.in_phase(record, phase, message, now_s)
+                await self._write(volume, replace(changed, is_cancelled=is_cancelled))
 
     async def _stop_pods(self, group: Group, source: Object | None) -> str:
         """Evict the group's pods from the source. Return why one of them still runs, or ""."""

@@ -16,7 +16,6 @@ from cluster.machinery.ip_families import host_port
 from cluster.machinery.meta import Object
 from cluster.machinery.volume_moves import Move, Phase, Report, Request, Role, State, Transfer
 
-CANCELLED = "the request was cancelled"
 _BACKOFF_S = 2.0, 300.0
 _DEADLOCK_S = 300.0
 _FAILED_TARGETS_MAX = 8
@@ -159,6 +158,7 @@ def begun(previous: Move, first: Move, now_s: float) -> Move:
         target=first.target,
         group=first.group,
         message="",
+        is_cancelled=False,
         changed_s=now_s,
     )
 
@@ -221,7 +221,7 @@ def _reports(move: Move, group: Group, target: Object | None) -> list[Report]:
 
 def _failure(move: Move, group: Group, target: Object | None, reports: Sequence[Report]) -> str:
     if group.request is None:
-        return CANCELLED
+        return "the request was cancelled"
     for volume in group.volumes:
         if meta.name(volume) not in move.group:
             return f"a new pod also uses the volume {meta.name(volume)}"

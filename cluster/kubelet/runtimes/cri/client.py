@@ -27,6 +27,12 @@ class CriError(OSError):
         return bool(self.code == grpc.StatusCode.NOT_FOUND)
 
     @property
+    def is_timeout(self) -> bool:
+        # A runtime that wraps Go's error for an expired context reports it with another code.
+        is_wrapped = "deadline exceeded" in self.message.lower()
+        return is_wrapped or self.code == grpc.StatusCode.DEADLINE_EXCEEDED
+
+    @property
     def is_unreachable(self) -> bool:
         return bool(self.code == grpc.StatusCode.UNAVAILABLE)
 

@@ -465,7 +465,7 @@ class CriRuntime(ManagedRuntime):
         try:
             answer = await self._client.runtime("ExecSync", request, timeout_s + _EXEC_MARGIN_S)
         except CriError as error:
-            if "deadline exceeded" in str(error).lower():
+            if error.is_timeout:
                 return ExecResult(_TIMED_OUT_CODE, timed_out=True)
             if error.is_unreachable:
                 raise  # The command has not failed, so a probe must not count it.

@@ -228,3 +228,19 @@ def test_each_host_with_a_usable_node_gets_a_generator() -> None:
 def test_invalid_traffic_is_refused(fields: Row, problem: str) -> None:
     with pytest.raises(ValueError, match=problem):
         entry(**fields)
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_unrendered"),
+    [
+        ({"body": '{"a": {"b": 1}}'}, False),
+        ({"body": "{{.Variant}}", "variants": 2}, False),
+        ({"body": "{{.Variant}}"}, True),
+        ({"headers": {"X-Number": "{{.Variant}}"}}, True),
+        ({"url": "http://web/{{.Variant}}"}, True),
+    ],
+)
+def test_a_template_without_variants_is_recognized(fields: Row, is_unrendered: bool) -> None:
+    http = entry(http=HTTP | fields).http
+    assert http is not None
+    assert profile.has_unrendered_template(http) == is_unrendered
