@@ -491,6 +491,8 @@ class ProcessRuntime:
             is_host_root=is_host_root,
             has_device_cgroup=is_host_root and is_runc_like,
         )
+        if placement.namespaces.get("pid"):
+            await self._expose_root(self._pid_namespace_owner(spec))
         tree = self._groups if sandbox.cgroup_parent else None
         path = f"{sandbox.cgroup_parent}/{spec.container_id}"
         if tree is not None:
@@ -528,13 +530,27 @@ class ProcessRuntime:
             found["ipc"] = pod_ipc.namespace(self.data_dir, sandbox)
         if sandbox.host_pid:
             return found
-        if not (target := spec.target_id or self._holders.get(spec.pod_uid, "")):
+        if not (target := self._pid_namespace_owner(spec)):
             return found | {"pid": ""}
         try:
-            owner_marks.give_up(self._folders[target])
             return found | {"pid": f"/proc/{bundle.init_pid(self._folders[target])}/ns/pid"}
         except (KeyError, OSError):
             text = "failed to join the PID namespace: its first process has exited"
+            raise RuntimeFailure("CreateContainerError", text) from None
+
+    def _pid_namespace_owner(self, spec: ContainerSpec) -> str:
+        """Return the ID of the container whose PID namespace a container joins, or ""."""
+        return spec.target_id or self._holders.get(spec.pod_uid, "")
+
+    async def _expose_root(self, container_id: str) -> None:
+        """Make a container's tracer expect changes from others. Raises RuntimeFailure.
+
+        A container that joins the PID namespace can change the owner's files through /proc.
+        """
+        try:
+            await asyncio.to_thread(owner_marks.give_up, self._folders[container_id])
+        except OSError as error:
+            text = f"failed to share the files of container {container_id}: {error}"
             raise RuntimeFailure("CreateContainerError", text) from None
 
     async def resize(self, container_id: str, wanted: Resources) -> None:

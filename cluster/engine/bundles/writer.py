@@ -207,9 +207,6 @@ def _needs_tracer(
         return False
     if program.uid == 0:
         return True
-    if image.is_cached_step:
-        # A build's step must see the image's owners and modes, which differ from those on disk.
-        return _can_trace()
     # Nearly every image has a set-user-ID program such as su, which does not justify tracing.
     with layer_stack.open_root(image.layers) as root:
         has_sudo = any(layer_stack.look_up(root, path) for path in _SUDO)
