@@ -18,7 +18,7 @@ jobs:
         with:
           fetch-depth: 0  # Upgrade tests check out earlier releases.
           persist-credentials: false
-      - run: .github/debian scripts/release-check "$STAGE"
+      - run: .github/debian scripts/release-check "$STAGE" --first-seed "${GITHUB_RUN_ID}000"
         env:
           STAGE: ${{ matrix.stage }}
           PYTHON_VERSION: ${{ matrix.stage == 'newest' && '3.14' || '3.11' }}

@@ -545,7 +545,7 @@ class ProcessRuntime:
     async def _expose_root(self, container_id: str) -> None:
         """Make a container's tracer expect changes from others. Raises RuntimeFailure.
 
-        A container that joins the PID namespace can change the owner's files through /proc.
+        A container that joins the PID namespace can change this container's files through /proc.
         """
         try:
             await asyncio.to_thread(owner_marks.give_up, self._folders[container_id])

@@ -1,4 +1,4 @@
-"""Writes the results of a release check to the documentation."""
+"""Writes the results of a release check to its record, and to the documentation."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from release import benchmarks, chart, measurements, upstream_results
 from release.runner import PASSED, RECORD, Runner, Stage
 
 RESULTS = "measurements.json"
+PUBLISHED_RECORD = "release-check.json"
 
 
 def save(runner: Runner, stage: Stage) -> None:
@@ -37,7 +38,12 @@ def require_stages(runner: Runner, stages: Iterable[Stage]) -> None:
 
 def record(runner: Runner, stages: Mapping[str, Stage]) -> None:
     """Add this host's results to the record, from which a check on another host continues."""
-    _write(runner, _format_records(runner, stages))
+    path = runner.root / RECORD
+    texts = {
+        path: runner.format_record(stages.values()),
+        path.with_name(upstream_results.TABLE): _format_upstream_tests(runner, stages),
+    }
+    _write(runner, texts)
 
 
 def publish(runner: Runner, stages: Mapping[str, Stage], note: str = "") -> None:
@@ -55,8 +61,10 @@ def publish(runner: Runner, stages: Mapping[str, Stage], note: str = "") -> None
         page: measurements.page(results, conformance),
         page.with_name(RESULTS): path.read_text(),
         runner.root / measurements.CHART: chart.everyday(results),
+        page.with_name(PUBLISHED_RECORD): runner.format_record(stages.values()),
+        page.with_name(upstream_results.TABLE): _format_upstream_tests(runner, stages),
     }
-    _write(runner, texts | _format_records(runner, stages))
+    _write(runner, texts)
 
 
 def _describe_conformance(runner: Runner, stage: Stage) -> str:
@@ -68,27 +76,24 @@ def _describe_conformance(runner: Runner, stage: Stage) -> str:
     return text
 
 
-def _format_records(runner: Runner, stages: Mapping[str, Stage]) -> dict[Path, str]:
-    """Return the record of all steps, and the table of Kubernetes' tests in the passed stages."""
-    path = runner.root / RECORD
-    table = path.with_name(upstream_results.TABLE)
+def _format_upstream_tests(runner: Runner, stages: Mapping[str, Stage]) -> str:
+    """Return the table of Kubernetes' tests in the stages that have passed."""
+    table = (runner.root / RECORD).with_name(upstream_results.TABLE)
     reports = []
     for stage in (stages[name] for name in upstream_results.STAGES):
         if runner.result(stage).status != PASSED:
             continue
-        if runner.local_results(stage):
+        if runner.has_run_here(stage):
             report = upstream_results.read(runner.directory, stage.name)
         else:
             report = upstream_results.read_table(table, stage.name)
         runner.report("\n".join(upstream_results.summarize(report)))
         reports.append(report)
-    texts = {path: runner.format_record(stages.values())}
-    if reports or table.exists():
-        texts[table] = upstream_results.format_table(reports)
-    return texts
+    return upstream_results.format_table(reports)
 
 
 def _write(runner: Runner, texts: Mapping[Path, str]) -> None:
     for path, text in texts.items():
+        path.parent.mkdir(exist_ok=True)
         path.write_text(text)
         runner.report(f"wrote {path}")

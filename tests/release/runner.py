@@ -6,6 +6,7 @@ results of other hosts come from a record in the repository.
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import json
 import os
@@ -15,10 +16,12 @@ import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any
+
+from actors import state_files
+from actors.version import VERSION
 
 PASSED, FAILED, NOT_RUN = "passed", "failed", "not run"
-RECORD = "docs/reference/release-check.json"
+RECORD = "tests/release/record/steps.json"
 _TAIL_BYTES = 1 << 16
 
 
@@ -50,8 +53,15 @@ class StepResult:
     commit: str
     detail: str
     """The output that matched the step's evidence, or why the step has not passed."""
+    version: str
+    began_s: float
+    """The Unix time of the step's start. A later run replaces an earlier one, on any host."""
     seconds: int = 0
     host: str = ""
+
+
+StepResults = dict[str, StepResult]
+"""Results by the name of their step."""
 
 
 @dataclass(frozen=True)
@@ -69,38 +79,41 @@ class Runner:
     commit: str
     report: Callable[[str], None]
     earlier_commits: Collection[str] = ()
-    """The ancestors of `commit` since the last release. Results of other commits do not count."""
+    """The ancestors of `commit` since the last release. Passes at other commits do not count."""
     host: str = ""
 
     def result(self, stage: Stage) -> Result:
         """Combine the latest results of a stage's steps, which may be from earlier commits."""
         results = self.step_results(stage)
-        commits = list(dict.fromkeys(each.commit for each in results.values()))
-        failures = [
-            f"{name}: {each.detail}" for name, each in results.items() if each.status == FAILED
-        ]
-        if failures:
-            return Result(FAILED, commits, "; ".join(failures))
-        passes = [each for each in results.values() if each.status == PASSED]
+        # A failure counts until its step runs again, even if its commit has been rewritten.
+        if failures := {name: each for name, each in results.items() if each.status == FAILED}:
+            details = [f"{name}: {each.detail}" for name, each in failures.items()]
+            return Result(FAILED, _commits(failures), "; ".join(details))
+        passes = self._passes(stage)
         if not passes:
             return Result(NOT_RUN, [], stage.missing)
         if len(passes) < len(stage.steps):
-            return Result(NOT_RUN, commits, f"{len(passes)} of {len(stage.steps)} steps passed")
-        return Result(PASSED, commits, f"{sum(each.seconds for each in passes)} s")
+            detail = f"{len(passes)} of {len(stage.steps)} steps passed"
+            return Result(NOT_RUN, _commits(passes), detail)
+        seconds = sum(each.seconds for each in passes.values())
+        return Result(PASSED, _commits(passes), f"{seconds} s")
 
     def has_passed_now(self, stage: Stage) -> bool:
         """Return whether all steps of a stage have passed at this commit."""
         result = self.result(stage)
         return result.status == PASSED and result.commits == [self.commit]
 
-    def step_results(self, stage: Stage) -> dict[str, StepResult]:
-        """Return the results that count for this release, by the name of their step."""
-        recorded = self._select(stage, _read(self.root / RECORD).get(stage.name, {}))
-        return recorded | self.local_results(stage)
+    def step_results(self, stage: Stage) -> StepResults:
+        """Return each step's latest result for this version, from the record or the directory."""
+        latest = _read(self.root / RECORD, stage.name)
+        for name, local in _read(self._path(stage), stage.name).items():
+            if name not in latest or local.began_s >= latest[name].began_s:
+                latest[name] = local
+        return latest
 
-    def local_results(self, stage: Stage) -> dict[str, StepResult]:
-        """Return the results whose logs and reports are in the directory."""
-        return self._select(stage, _read(self._path(stage)))
+    def has_run_here(self, stage: Stage) -> bool:
+        """Return whether the directory has the logs and reports of a stage's latest results."""
+        return self.step_results(stage) == _read(self._path(stage), stage.name)
 
     def log(self, stage: Stage, step: Step) -> Path:
         digest = hashlib.sha256(step.name.encode()).hexdigest()[:8]
@@ -108,45 +121,45 @@ class Runner:
 
     def pending(self, stage: Stage, *, keep: bool = False) -> list[Step]:
         """Return the steps that have not passed at this commit or, with `keep`, at any commit."""
-        passed = {
-            name
-            for name, each in self.step_results(stage).items()
-            if each.status == PASSED and (keep or each.commit == self.commit)
-        }
-        return [step for step in stage.steps if step.name not in passed]
+        passes = self._passes(stage)
+        skipped = {name for name, each in passes.items() if keep or each.commit == self.commit}
+        return [step for step in stage.steps if step.name not in skipped]
 
     def run(self, stage: Stage, step: Step) -> None:
         # The step overwrites its log, so an earlier pass would have lost its evidence.
-        self._save(stage, step, StepResult(NOT_RUN, self.commit, "interrupted"))
+        result = StepResult(NOT_RUN, self.commit, "interrupted", VERSION, time.time(), 0, self.host)
+        self._save(stage, step, result)
         log = self.log(stage, step)
         self.report(f"{stage.name}: {step.name}\n  output: {log}")
-        result = self._run_step(step, log)
-        self._save(stage, step, result)
-        self.report(f"  {result.status} after {result.seconds} s: {result.detail}")
+        began_s = time.monotonic()
+        status, detail = self._run_step(step, log)
+        seconds = round(time.monotonic() - began_s)
+        self._save(stage, step, replace(result, status=status, detail=detail, seconds=seconds))
+        self.report(f"  {status} after {seconds} s: {detail}")
 
-    def fail(self, stage: Stage, detail: str) -> None:
-        """Record that a stage has failed although its steps have passed."""
+    def fail(self, stage: Stage, steps: Iterable[Step], detail: str) -> None:
+        """Record that steps have failed although their commands may have succeeded."""
         results = self.step_results(stage)
-        for step in stage.steps:
+        for step in steps:
             self._save(stage, step, replace(results[step.name], status=FAILED, detail=detail))
 
     def format_record(self, stages: Iterable[Stage]) -> str:
         """Return the record's content, with this directory's results added."""
-        record = {
-            stage.name: {name: asdict(each) for name, each in self.step_results(stage).items()}
-            for stage in stages
-        }
-        return json.dumps(record, indent=1) + "\n"
+        return _format({stage.name: self.step_results(stage) for stage in stages})
 
-    def _select(self, stage: Stage, saved: dict[str, Any]) -> dict[str, StepResult]:
-        names = [step.name for step in stage.steps if step.name in saved]
-        results = {name: StepResult(**saved[name]) for name in names}
+    def _passes(self, stage: Stage) -> StepResults:
+        results = self.step_results(stage)
         commits = {self.commit, *self.earlier_commits}
-        return {name: each for name, each in results.items() if each.commit in commits}
+        own = {step.name: results[step.name] for step in stage.steps if step.name in results}
+        return {
+            name: each
+            for name, each in own.items()
+            if each.status == PASSED and each.commit in commits
+        }
 
-    def _run_step(self, step: Step, log: Path) -> StepResult:
+    def _run_step(self, step: Step, log: Path) -> tuple[str, str]:
+        """Return the step's status and detail."""
         variables = {"CI": "true", "PYTHONPATH": "", "RELEASE_RESULTS": str(self.directory)}
-        began_s = time.monotonic()
         with log.open("w+b") as output:
             process = subprocess.Popen(
                 ["bash", "-euo", "pipefail", "-c", step.command],
@@ -165,7 +178,7 @@ class Runner:
         status, detail = _judge(process.returncode, step.evidence, tail)
         if status == FAILED:
             detail += f": see {log.name}"
-        return StepResult(status, self.commit, detail, round(time.monotonic() - began_s), self.host)
+        return status, detail
 
     def _path(self, stage: Stage) -> Path:
         return self.directory / f"{stage.name}.steps.json"
@@ -173,9 +186,11 @@ class Runner:
     def _save(self, stage: Stage, step: Step, result: StepResult) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
         path = self._path(stage)
-        temporary = path.with_suffix(".new")
-        temporary.write_text(json.dumps(_read(path) | {step.name: asdict(result)}, indent=1))
-        temporary.replace(path)
+        # Other checks may run other steps of this stage.
+        with (self.directory / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            results = _read(path, stage.name) | {step.name: result}
+            state_files.write_durable(path, _format({stage.name: results}).encode())
 
 
 def _judge(exit_code: int, evidence: str, output: str) -> tuple[str, str]:
@@ -188,8 +203,26 @@ def _judge(exit_code: int, evidence: str, output: str) -> tuple[str, str]:
     return PASSED, matches[-1]
 
 
-def _read(path: Path) -> dict[str, Any]:
+def _commits(results: StepResults) -> list[str]:
+    return list(dict.fromkeys(each.commit for each in results.values()))
+
+
+def _format(stages: dict[str, StepResults]) -> str:
+    content = {
+        stage: {name: asdict(each) for name, each in results.items()}
+        for stage, results in stages.items()
+    }
+    return json.dumps(content, indent=1) + "\n"
+
+
+def _read(path: Path, stage: str) -> StepResults:
+    """Return a stage's results for this version. Raises ValueError if the file is damaged."""
     try:
-        return dict(json.loads(path.read_bytes()))
+        saved = json.loads(path.read_bytes()).get(stage, {})
+        results = {name: StepResult(**fields) for name, fields in saved.items()}
     except FileNotFoundError:
         return {}
+    except (AttributeError, TypeError, ValueError) as error:
+        remedy = "restore the file from Git, or delete it and repeat its steps"
+        raise ValueError(f"{path} is damaged ({error}): {remedy}") from None
+    return {name: each for name, each in results.items() if each.version == VERSION}

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import re
 import shlex
+import shutil
+import subprocess
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
+from click.testing import CliRunner, Result
 
+from release import __main__ as command_line
+from release import upstream_results
 from release.__main__ import main
 from release.runner import FAILED, NOT_RUN, PASSED, RECORD, Runner, Stage, Step
 from release.stages import ROOT, Inputs, stages
@@ -85,6 +90,36 @@ def test_another_host_continues_from_the_record_and_its_failure_replaces_a_pass(
     assert str(tmp_path) not in second.format_record([stage])
 
 
+def test_a_later_failure_on_another_host_replaces_a_local_pass(tmp_path: Path) -> None:
+    probe = Step("test ! -e broken")
+    stage = Stage("some", [probe])
+    first = runner(tmp_path)
+    first.run(stage, probe)
+    (tmp_path / "broken").touch()
+    second = replace(first, directory=tmp_path / "other host")
+    second.run(stage, probe)
+    (tmp_path / RECORD).parent.mkdir(parents=True)
+    (tmp_path / RECORD).write_text(second.format_record([stage]))
+    assert first.result(stage).status == FAILED
+    assert not first.has_run_here(stage)
+    assert first.format_record([stage]) == second.format_record([stage])
+
+
+def test_a_failure_outlasts_its_commit_and_a_change_of_the_options(tmp_path: Path) -> None:
+    resume(runner(tmp_path, "amended"), Stage("some", [Step("false 1000 seeds")]))
+    stage = Stage("some", [Step("true 500 seeds")])
+    assert resume(runner(tmp_path), stage) == FAILED
+    assert "1000 seeds" in runner(tmp_path).format_record([stage])
+
+
+@pytest.mark.parametrize("text", ["<<<<<<< HEAD", "null", '{"some": {"true": {}}}', '{"some": 1}'])
+def test_a_damaged_record_is_named(tmp_path: Path, text: str) -> None:
+    (tmp_path / RECORD).parent.mkdir(parents=True)
+    (tmp_path / RECORD).write_text(text)
+    with pytest.raises(ValueError, match=r"steps\.json is damaged.*restore"):
+        runner(tmp_path).result(Stage("some", [COUNTED]))
+
+
 def test_an_interrupted_repetition_is_not_run_and_resumes(tmp_path: Path) -> None:
     def interrupt(line: str) -> None:
         raise KeyboardInterrupt
@@ -139,3 +174,67 @@ def test_a_stage_without_its_input_is_not_run_and_a_typo_is_rejected(tmp_path: P
     assert list(tmp_path.iterdir()) == []
     assert "choose from tests, seeds" in CliRunner().invoke(main, ["seed"]).output
     assert "the default suite" in CliRunner().invoke(main, ["tests", "--step=defualt"]).output
+
+
+Check = Callable[..., Result]
+
+
+def commit(directory: Path) -> None:
+    git = ["git", "-C", str(directory), "-c", "user.name=test", "-c", "user.email=test@test"]
+    subprocess.run([*git, "add", "--all"], check=True)
+    subprocess.run([*git, "commit", "--quiet", "--allow-empty", "--message=test"], check=True)
+
+
+@pytest.fixture
+def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
+    """Run the command in the repository `project`, with stages that append to `runs`."""
+    project = tmp_path / "project"
+    (project / "tests/release").mkdir(parents=True)
+    subprocess.run(["git", "init", "--quiet", project], check=True)
+    commit(project)
+    release = subprocess.check_output(["git", "-C", project, "rev-parse", "HEAD"], text=True)
+    commit(project)
+
+    def small_stages(inputs: Inputs) -> list[Stage]:
+        return [
+            Stage("some", [Step(f"printf {letter} >> ../runs") for letter in "xy"]),
+            Stage("peer", [Step("true")], "" if inputs.peer else "needs --peer"),
+            Stage("untidy", [Step("touch left")]),
+            *(Stage(name, [Step("true")]) for name in upstream_results.STAGES),
+        ]
+
+    monkeypatch.setattr(command_line, "ROOT", project)
+    monkeypatch.setattr(command_line, "RELEASES", {command_line.LATEST: release.strip()})
+    monkeypatch.setattr(command_line, "stages", small_stages)
+    return lambda *words: CliRunner().invoke(main, [f"--results={tmp_path}/results", *words])
+
+
+@pytest.mark.needs("git-history")
+def test_the_options_choose_the_steps_that_run(check: Check, tmp_path: Path) -> None:
+    assert check("some", "--step=printf y").exit_code == 0
+    assert check("some", "--status").exit_code == 1
+    assert check("--record").exit_code == 0
+    commit(tmp_path / "project")
+    shutil.rmtree(tmp_path / "results")
+    assert check("some", "--keep").exit_code == 0
+    assert (tmp_path / "runs").read_text() == "yx"
+    assert check("some").exit_code == 0
+    assert (tmp_path / "runs").read_text() == "yxy"
+    assert check("some", "--again").exit_code == 0
+    assert (tmp_path / "runs").read_text() == "yxyxy"
+    assert "must pass first: peer (not run)" in check("--publish").output
+
+
+@pytest.mark.needs("git-history")
+def test_a_repetition_without_its_input_fails(check: Check) -> None:
+    assert check("peer", f"--peer={__file__}").exit_code == 0
+    repeated = check("peer", "--again")
+    assert repeated.exit_code == 1
+    assert "peer was not run: it needs --peer" in repeated.output
+
+
+@pytest.mark.needs("git-history")
+def test_a_step_fails_if_the_files_change_while_it_runs(check: Check) -> None:
+    done = check("untidy")
+    assert done.exit_code == 1
+    assert re.search("untidy +failed .* the files differ", done.output)

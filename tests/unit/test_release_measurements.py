@@ -15,7 +15,7 @@ import pytest
 
 from release import benchmarks, measurements, publishing, upstream_results
 from release.benchmarks import API, BENCHMARKS, CAPACITY, EVERYDAY, UNLIMITED
-from release.runner import Runner, Stage, Step
+from release.runner import RECORD, Runner, Stage, Step
 from release.stages import ROOT
 
 HOST = dict.fromkeys(["cpu", "cores", "memory_gb", "python", "ray", "etcd", "kubernetes"], 2)
@@ -69,6 +69,7 @@ def publish(runner: Runner, stage: Stage, note: str = "") -> tuple[str, str]:
 @pytest.fixture
 def runner(tmp_path: Path) -> Runner:
     (tmp_path / measurements.PAGE).parent.mkdir(parents=True)
+    (tmp_path / RECORD).parent.mkdir(parents=True)
     (tmp_path / measurements.CHART).parent.mkdir()
     (tmp_path / "README.md").write_text((ROOT / "README.md").read_text())
     for stage in upstream_results.STAGES:
@@ -118,7 +119,7 @@ def test_the_results_of_upstream_tests_from_several_hosts_are_merged(runner: Run
     shutil.rmtree(runner.directory / "e2e")
     run(other_host, UPSTREAM["e2e"])
     publishing.record(other_host, UPSTREAM)
-    table = (runner.root / measurements.PAGE).with_name(upstream_results.TABLE)
+    table = (runner.root / RECORD).with_name(upstream_results.TABLE)
     _, *recorded = table.read_text().splitlines()
 
     run(runner, CONFORMANCE)
@@ -180,7 +181,7 @@ def test_only_results_of_this_commit_are_published(runner: Runner) -> None:
     run(runner, CONFORMANCE)
     assert "They ran at" not in publish(runner, stage)[0]
     assert [text.count("All 446") for text in publish(runner, stage)] == [1, 1]
-    runner.fail(stage, "a repetition failed")
+    runner.fail(stage, stage.steps, "a repetition failed")
     with pytest.raises(ValueError, match="no results for abc"):
         publish(runner, stage)
 
