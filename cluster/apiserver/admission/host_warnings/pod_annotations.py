@@ -20,7 +20,7 @@ def check(annotations: Mapping[str, str]) -> Iterator[Gap]:
     try:
         user_emulation.of(annotations)
     except ValueError:
-        problem = "the embedded runtime starts no container with this value"
+        problem = "the process runtime starts no container with this value"
         yield Gap(f"annotations[{ANNOTATION}]", problem, user_emulation.REMEDY)
 
 
