@@ -110,6 +110,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Clean up and report.
     with contextlib.ExitStack() as stack:
         peer = stack.enter_context(contextlib.closing(Server(arguments.peer)))
+        print(f"the peer is Kubernetes {peer.version()}; raykube follows 1.36", flush=True)
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         api = RunningApi(directory, service_cidr=str(peer.service_network()), feature_gates=_GATES)
         stack.callback(api.close)

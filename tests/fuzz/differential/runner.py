@@ -100,6 +100,9 @@ class Server:
             if found.get("code") == 422:
                 print(f"left {path} on {self.address}, which rejects updates: {found['message']}")
 
+    def version(self) -> str:
+        return str(self.require(Request("get", "/version"))["gitVersion"])
+
     def service_network(self) -> ipaddress.IPv4Network:
         found = self.require(Request("get", "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"))
         return ipaddress.IPv4Network(found["spec"]["cidrs"][0])
