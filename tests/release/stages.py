@@ -28,6 +28,13 @@ _PROFILE_TESTS = [
 ]
 _POWER_CUTS = "tests/behaviour/lifecycle/test_power_cuts.py"
 _GUESTS = "tests/vm/test_guests.py"
+_GUEST_SCENARIOS = (
+    "TestOneGuest and x86_64",
+    "TestOneGuest and not x86_64",
+    "selinux",
+    "not TestOneGuest and not selinux",
+)
+"""Without KVM, each group keeps one core busy for about half an hour."""
 _EPISODES = "-n 0 -s tests/behaviour/handle/test_episodes.py"
 _CHART_TESTS = [
     f"tests/behaviour/charts/test_{name}.py" for name in ("popular_charts", "real_programs")
@@ -98,7 +105,11 @@ def stages(inputs: Inputs) -> list[Stage]:
         ),
         Stage("power-cuts", [_test(_POWER_CUTS, "RAYKUBE_POWER_CUTS=0..49 ")], needs_root),
         Stage("episodes", [_test(_EPISODES, "RAYKUBE_EPISODES=1000 ")], needs_root),
-        Stage("guests", [_test(_GUESTS)], needs_root),
+        Stage(
+            "guests",
+            [_test(f"-n 0 {_GUESTS} -k {quote(each)}") for each in _GUEST_SCENARIOS],
+            needs_root,
+        ),
         Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
         _differential(inputs.api_peer),
         Stage(
