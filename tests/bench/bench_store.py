@@ -107,7 +107,7 @@ class Bench:
             peer, peer_passed = await asyncio.to_thread(check_perf, self._etcd.gateways, load)
             facts = {"clients": clients, "passed": passed, "peer_passed": peer_passed}
             tell(f"etcdctl check perf, load {load}", "per_s", own, peer, **facts)
-        await self._compare("puts of 1 KiB, each by its own client", "put", 500, 1024)
+        await self._compare("puts of 1 KiB, native protocols", "put", 500, 1024)
 
     async def keys(self) -> None:
         """Measure memory with many keys, and the time from a power failure to the first read."""

@@ -64,8 +64,9 @@ STORE = Benchmark(
     "Store",
     "scripts/bench store --rounds 5 gateway etcdctl keys",
     "compares three members with fsync on. Both stores get the same requests in etcd's protocol, "
-    "except where each has its own client. etcdctl, which limits its request rate, and the restart "
-    "run once. The other results are medians.",
+    "except in the loads with native protocols, where raykube's store is called in its own "
+    "protocol. etcdctl, which limits its request rate, and the restart run once. The other results "
+    "are medians.",
     "etcd",
 )
 SCHEDULER = Benchmark(
