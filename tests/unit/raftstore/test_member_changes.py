@@ -322,13 +322,14 @@ def test_a_change_with_an_unknown_outcome_is_reported_as_unknown(tmp_path: pathl
         impatient = StoreClient([store.configs[leader]["client_address"]], timeout_s=2)
         await impatient.start(store.seams)
         await impatient.member_list()
-        await store.stop(*(name for name in store.names if name != leader))
-        removed = next(m.id for m in members if m.name not in (leader, ""))
+        removed, remaining = (member for member in members if member.name != leader)
+        # The leader accepts the change only within an election timeout of `remaining`'s last reply.
+        await store.stop(removed.name, remaining.name)
         with pytest.raises(UnknownOutcome):
-            await impatient.member_remove(removed)
+            await impatient.member_remove(removed.id)
         await impatient.stop()
 
-    run(tmp_path, 3, scenario)
+    run(tmp_path, 3, scenario, election_timeout_s=[1.5, 2.0])
 
 
 def test_a_damaged_log_is_refused_with_the_next_step(tmp_path: pathlib.Path) -> None:
