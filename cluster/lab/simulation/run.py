@@ -31,6 +31,8 @@ from raftstore.types import Event
 T = TypeVar("T")
 
 SETTLE_S, QUIET_S, AGAIN_S = 240.0, 10.0, 30.0
+IN_FLIGHT_S = 5.0
+"""A request that a user has abandoned can still be committed once the store has a leader again."""
 MAX_VIOLATIONS = 50
 REVISIONS_MIN = 100
 """Minimum number of revisions. A run with almost no writes would pass trivially."""
@@ -166,15 +168,21 @@ class Simulation:
         healed_s = self.loop.time()
         await self.users.settle()
         again_s = healed_s
-        while problems := quiet.unsettled(self.history):
-            if self.loop.time() - healed_s > SETTLE_S:
+        settled_s = self.loop.time() - healed_s
+        while True:
+            problems = quiet.unsettled(self.history)
+            elapsed_s = self.loop.time() - healed_s
+            if not problems and elapsed_s >= IN_FLIGHT_S:
+                break
+            if elapsed_s > SETTLE_S:
                 self.violations += [f"never settled: {text}" for text in problems[:10]]
-                return self.loop.time() - healed_s
+                return elapsed_s
             await asyncio.sleep(1.0)
             if self.loop.time() - again_s > AGAIN_S:
                 again_s = self.loop.time()
                 await self.users.settle()
-        settled_s = self.loop.time() - healed_s
+            if problems:
+                settled_s = self.loop.time() - healed_s
         await asyncio.sleep(QUIET_S)
         before_s = self.loop.time()
         await asyncio.sleep(QUIET_S)
