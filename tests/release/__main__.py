@@ -19,7 +19,7 @@ from releases import LATEST, RELEASES
 from cluster.cli.options import OUTPUT
 from cluster.cli.tables import lines
 from release import publishing
-from release.runner import FAILED, RECORD, Runner, Stage, Step
+from release.runner import RECORD, Runner, Stage, Step
 from release.stages import ROOT, Inputs, stages
 
 _FILE = click.Path(exists=True, dir_okay=False, resolve_path=True)
@@ -78,7 +78,7 @@ def main(
 
     Steps that have passed at this commit are skipped, so the same command resumes an interrupted
     check. The exit code is 0 only if all selected steps have passed at this commit or, with
-    --keep, at a commit since the last release.
+    --keep, at a commit since the last release. --keep does not apply to the benchmarks.
     """
     known = {stage.name: stage for stage in stages(Inputs(**inputs))}
     if unknown := [name for name in names if name not in known]:
@@ -116,7 +116,7 @@ def _git(*words: str) -> str:
 def _create_runner(results: Path) -> Runner:
     commit = _git("rev-parse", "HEAD")
     try:
-        earlier_commits = _git("rev-list", f"{RELEASES[LATEST]}..HEAD").split()
+        earlier_commits = _git("rev-list", "--topo-order", f"{RELEASES[LATEST]}..HEAD").split()
     except subprocess.CalledProcessError:
         text = f"the clone lacks release {LATEST}: run `git fetch --unshallow`"
         raise click.ClickException(text) from None
@@ -141,10 +141,9 @@ def _check_stage(runner: Runner, stage: Stage, selection: Selection) -> bool:
             return False
         for step in due:
             _run_step(runner, stage, step)
-        if is_benchmarks and runner.has_passed_now(stage):
+        if is_benchmarks and runner.has_passed_now(stage) and runner.has_run_here(stage):
             _save_measurements(runner, stage)
-    has_failed = runner.result(stage).status == FAILED and not selection.step_text
-    return not (has_failed or select(runner.pending(stage, keep=keep)))
+    return not select(runner.pending(stage, keep=keep))
 
 
 def _run_step(runner: Runner, stage: Stage, step: Step) -> None:
@@ -157,8 +156,10 @@ def _run_step(runner: Runner, stage: Stage, step: Step) -> None:
 
 
 def _has_changed(runner: Runner) -> bool:
-    changes = _git("status", "--porcelain", "--", ".", f":!{os.path.dirname(RECORD)}")
-    return bool(changes) or _git("rev-parse", "HEAD") != runner.commit
+    """Return whether any file except the record differs from the commit under test."""
+    paths = ("--", ".", f":!{os.path.dirname(RECORD)}")
+    uncommitted = _git("status", "--porcelain", *paths)
+    return bool(uncommitted or _git("diff", "--name-only", runner.commit, "HEAD", *paths))
 
 
 def _save_measurements(runner: Runner, stage: Stage) -> None:

@@ -13,7 +13,7 @@ import os
 import re
 import subprocess
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
@@ -55,7 +55,7 @@ class StepResult:
     """The output that matched the step's evidence, or why the step has not passed."""
     version: str
     began_s: float
-    """The Unix time of the step's start. A later run replaces an earlier one, on any host."""
+    """The Unix time of the step's start, which orders the runs at one commit."""
     seconds: int = 0
     host: str = ""
 
@@ -78,8 +78,8 @@ class Runner:
     directory: Path
     commit: str
     report: Callable[[str], None]
-    earlier_commits: Collection[str] = ()
-    """The ancestors of `commit` since the last release. Passes at other commits do not count."""
+    earlier_commits: Sequence[str] = ()
+    """The ancestors since the last release, newest first. Passes at other commits do not count."""
     host: str = ""
 
     def result(self, stage: Stage) -> Result:
@@ -107,7 +107,9 @@ class Runner:
         """Return each step's latest result for this version, from the record or the directory."""
         latest = _read(self.root / RECORD, stage.name)
         for name, local in _read(self._path(stage), stage.name).items():
-            if name not in latest or local.began_s >= latest[name].began_s:
+            if local.status == NOT_RUN:
+                continue
+            if name not in latest or self._supersedes(local, latest[name]):
                 latest[name] = local
         return latest
 
@@ -126,9 +128,13 @@ class Runner:
         return [step for step in stage.steps if step.name not in skipped]
 
     def run(self, stage: Stage, step: Step) -> None:
-        # The step overwrites its log, so an earlier pass would have lost its evidence.
-        result = StepResult(NOT_RUN, self.commit, "interrupted", VERSION, time.time(), 0, self.host)
-        self._save(stage, step, result)
+        previous = self.step_results(stage).get(step.name)
+        # This run must replace the previous result even if this host's clock is behind.
+        start_s = max(time.time(), previous.began_s + 0.001 if previous else 0.0)
+        result = StepResult(NOT_RUN, self.commit, "interrupted", VERSION, start_s, 0, self.host)
+        if previous is None or previous.status != FAILED:
+            # The step overwrites its log, so an earlier local pass would have lost its evidence.
+            self._save(stage, step, result)
         log = self.log(stage, step)
         self.report(f"{stage.name}: {step.name}\n  output: {log}")
         began_s = time.monotonic()
@@ -146,6 +152,13 @@ class Runner:
     def format_record(self, stages: Iterable[Stage]) -> str:
         """Return the record's content, with this directory's results added."""
         return _format({stage.name: self.step_results(stage) for stage in stages})
+
+    def _supersedes(self, new: StepResult, old: StepResult) -> bool:
+        """Prefer the result of the later commit, and otherwise that of the later run."""
+        history = [self.commit, *self.earlier_commits]
+        if new.commit != old.commit and new.commit in history and old.commit in history:
+            return history.index(new.commit) < history.index(old.commit)
+        return new.began_s >= old.began_s
 
     def _passes(self, stage: Stage) -> StepResults:
         results = self.step_results(stage)

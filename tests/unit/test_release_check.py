@@ -27,6 +27,10 @@ def runner(directory: Path, commit: str = "a", *earlier_commits: str) -> Runner:
     return Runner(directory, directory / "results", commit, print, earlier_commits)
 
 
+def interrupt(line: str) -> None:
+    raise KeyboardInterrupt
+
+
 def resume(check: Runner, stage: Stage, *, keep: bool = False) -> str:
     for step in check.pending(stage, keep=keep):
         check.run(stage, step)
@@ -105,6 +109,26 @@ def test_a_later_failure_on_another_host_replaces_a_local_pass(tmp_path: Path) -
     assert first.format_record([stage]) == second.format_record([stage])
 
 
+def test_a_later_pass_at_an_older_commit_does_not_hide_a_failure(tmp_path: Path) -> None:
+    probe = Step("test -e old")
+    stage = Stage("some", [probe])
+    new = replace(runner(tmp_path, "b", "a"), directory=tmp_path / "other host")
+    new.run(stage, probe)
+    (tmp_path / "old").touch()
+    runner(tmp_path, "a").run(stage, probe)
+    (tmp_path / RECORD).parent.mkdir(parents=True)
+    (tmp_path / RECORD).write_text(new.format_record([stage]))
+    assert runner(tmp_path, "b", "a").result(stage).status == FAILED
+
+
+def test_an_interrupted_repetition_keeps_a_failure(tmp_path: Path) -> None:
+    stage = Stage("some", [Step("false")])
+    resume(runner(tmp_path), stage)
+    with pytest.raises(KeyboardInterrupt):
+        resume(replace(runner(tmp_path), report=interrupt), stage)
+    assert runner(tmp_path).result(stage).status == FAILED
+
+
 def test_a_failure_outlasts_its_commit_and_a_change_of_the_options(tmp_path: Path) -> None:
     resume(runner(tmp_path, "amended"), Stage("some", [Step("false 1000 seeds")]))
     stage = Stage("some", [Step("true 500 seeds")])
@@ -121,9 +145,6 @@ def test_a_damaged_record_is_named(tmp_path: Path, text: str) -> None:
 
 
 def test_an_interrupted_repetition_is_not_run_and_resumes(tmp_path: Path) -> None:
-    def interrupt(line: str) -> None:
-        raise KeyboardInterrupt
-
     last = Step("true")
     stage = Stage("some", [COUNTED, last])
     resume(runner(tmp_path), stage)
