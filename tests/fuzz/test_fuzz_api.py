@@ -19,6 +19,17 @@ SECONDS = float(os.environ.get("RAYKUBE_FUZZ_SECONDS", "25"))
 SEED = int(os.environ.get("RAYKUBE_FUZZ_SEED", "1"))
 EXAMPLES = 4
 """Of each operation, each time that it is its turn."""
+NULL_FIELDS = (
+    ("io.k8s.api.authentication.v1.TokenRequestSpec", "boundObjectRef"),
+    ("io.k8s.api.core.v1.LimitRangeSpec", "limits"),
+    ("io.k8s.api.discovery.v1.EndpointSlice", "endpoints"),
+    ("io.k8s.api.discovery.v1.EndpointSlice", "ports"),
+    ("io.k8s.api.rbac.v1.ClusterRole", "rules"),
+    ("io.k8s.api.rbac.v1.Role", "rules"),
+    ("io.k8s.api.resource.v1.DeviceClaim", "requests"),
+    ("io.k8s.api.storage.v1.CSINodeSpec", "drivers"),
+)
+"""kube-apiserver also returns null if these fields are unset, although its schema forbids null."""
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +51,10 @@ class Operations:
         root = self._random.choice(self.roots)
         if root not in self._found:
             document = self._api.json("GET", f"/openapi/v3/{root}")[1]
+            schemas = document.get("components", {}).get("schemas", {})
+            for name, field in NULL_FIELDS:
+                if name in schemas:
+                    schemas[name]["properties"][field]["nullable"] = True
             import schemathesis  # here: this takes a second, and every run reads this file
 
             schema = schemathesis.openapi.from_dict(document)
@@ -88,7 +103,6 @@ def aimed(case: Any) -> None:
 
 def tried(operation: Any, call: dict[str, Any], number: int, codes: dict[int, int]) -> None:
     """Some requests of one operation."""
-    from schemathesis.checks import not_a_server_error
     from schemathesis.specs.openapi.checks import response_schema_conformance
 
     @seed(number)
@@ -101,10 +115,9 @@ def tried(operation: Any, call: dict[str, Any], number: int, codes: dict[int, in
         except requests.exceptions.InvalidURL:
             return
         codes[response.status_code] = codes.get(response.status_code, 0) + 1
-        checks = [not_a_server_error]
+        assert response.status_code < 500, f"{case.media_type} {case.body!r}: {response.text}"
         if case.method != "DELETE":  # the object while it is going, and then how it went
-            checks.append(response_schema_conformance)
-        case.validate_response(response, checks=checks)
+            case.validate_response(response, checks=[response_schema_conformance])
         if response.status_code >= 400:
             assert json.loads(response.content)["kind"] == "Status"
 
