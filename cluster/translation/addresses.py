@@ -39,7 +39,7 @@ class Kind(Enum):
     REAL = auto()
 
 
-@lru_cache(maxsize=1024)
+@lru_cache(maxsize=1024)  # Each connect classifies its destination several times.
 def kind_of(host: str, network: int) -> Kind:
     """Classify a host in the cluster whose addresses are 127.`network`.0.0/15."""
     if host in (ANY, "::", "::1"):

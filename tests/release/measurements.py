@@ -26,6 +26,7 @@ from release.runner import FAILED, NOT_RUN, PASSED
 from release.upstream_results import TABLE
 
 PAGE = "docs/reference/measurements.md"
+RECORD_NAME = "release-check.json"
 CHART = "docs/pictures/everyday.svg"
 BEGIN, END = "<!-- measurements -->", "<!-- /measurements -->"
 LOADS_SHOWN = 8
@@ -54,7 +55,7 @@ def page(results: Results, conformance: str) -> str:
         "## Conformance",
         f"{conformance} The command is `scripts/release-check conformance`. "
         f"[The full results]({TABLE}) have the suite's version and each test's result. "
-        "[The record of the release check](release-check.json) has the commit of each other step.",
+        f"[The record of the release check]({RECORD_NAME}) has the commit of each other step.",
     ]
     for benchmark in BENCHMARKS:
         paragraphs += [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}"]

@@ -10,7 +10,6 @@ from release import benchmarks, chart, measurements, upstream_results
 from release.runner import PASSED, RECORD, Runner, Stage
 
 RESULTS = "measurements.json"
-PUBLISHED_RECORD = "release-check.json"
 
 
 def save(runner: Runner, stage: Stage) -> None:
@@ -61,7 +60,7 @@ def publish(runner: Runner, stages: Mapping[str, Stage], note: str = "") -> None
         page: measurements.page(results, conformance),
         page.with_name(RESULTS): path.read_text(),
         runner.root / measurements.CHART: chart.everyday(results),
-        page.with_name(PUBLISHED_RECORD): runner.format_record(stages.values()),
+        page.with_name(measurements.RECORD_NAME): runner.format_record(stages.values()),
         page.with_name(upstream_results.TABLE): _format_upstream_tests(runner, stages),
     }
     _write(runner, texts)

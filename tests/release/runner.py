@@ -153,21 +153,24 @@ class Runner:
         """Return the record's content, with this directory's results added."""
         return _format({stage.name: self.step_results(stage) for stage in stages})
 
+    @property
+    def _history(self) -> list[str]:
+        return [self.commit, *self.earlier_commits]
+
     def _supersedes(self, new: StepResult, old: StepResult) -> bool:
         """Prefer the result of the later commit, and otherwise that of the later run."""
-        history = [self.commit, *self.earlier_commits]
+        history = self._history
         if new.commit != old.commit and new.commit in history and old.commit in history:
             return history.index(new.commit) < history.index(old.commit)
         return new.began_s >= old.began_s
 
     def _passes(self, stage: Stage) -> StepResults:
         results = self.step_results(stage)
-        commits = {self.commit, *self.earlier_commits}
         own = {step.name: results[step.name] for step in stage.steps if step.name in results}
         return {
             name: each
             for name, each in own.items()
-            if each.status == PASSED and each.commit in commits
+            if each.status == PASSED and each.commit in self._history
         }
 
     def _run_step(self, step: Step, log: Path) -> tuple[str, str]:

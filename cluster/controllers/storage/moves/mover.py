@@ -213,8 +213,9 @@ class VolumeMover(Controller):
 
     async def _refuse(self, group: Group, phase: Phase, message: str) -> None:
         for volume in filter(volume_moves.has_request, group.volumes):
-            record = replace(volume_moves.move_of(volume), phase=phase, message=message)
-            await self._write(volume, replace(record, is_cancelled=False))
+            previous = volume_moves.move_of(volume)
+            record = replace(previous, phase=phase, message=message, is_cancelled=False)
+            await self._write(volume, record)
 
     async def _advance(self, move: Move, group: Group, nodes: Nodes) -> None:
         now_s = self.clock.wall()
