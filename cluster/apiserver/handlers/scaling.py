@@ -128,8 +128,15 @@ async def _apply(call: Call) -> Response:
     The replica count and its field managers are stored in the scaled object.
     """
     scale = await offload.compute(applying.document, call.request)
+    has_type = bool(scale.get("apiVersion") and scale.get("kind"))
     bodies.require_kind(scale, API_VERSION, KIND)
-    await offload.compute(_check_applied, call, scale)
+    try:
+        await offload.compute(_check_applied, call, scale)
+    except status.ApiError as error:
+        if has_type:
+            raise
+        # Upstream responds with 400 to any configuration without a type. We accept the valid ones.
+        raise status.bad_request(str(error)) from error
     sent = scale.get("metadata") or {}
     if sent.get("name"):
         bodies.require_name(scale, call.target.name)

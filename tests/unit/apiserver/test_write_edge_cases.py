@@ -623,6 +623,14 @@ def test_the_metadata_of_an_applied_scale_is_checked(
     assert deployment.patch("apply", scale | {"spec": {"replicas": 1}}, "/scale").code == code
 
 
+@pytest.mark.parametrize(("spec", "code"), [({"replicas": 1}, 200), ({"replica": 1}, 400)])
+def test_an_applied_scale_without_a_kind_is_no_server_error(
+    api: RunningApi, spec: Object, code: int
+) -> None:
+    deployment = Subject(api, "Deployment").create(spec=WORKLOAD)
+    assert deployment.patch("apply", {"spec": spec}, "/scale").code == code
+
+
 def test_the_status_subresource_of_a_definition_has_no_fields(api: RunningApi) -> None:
     definition = box_definition("taxes")
     definition["spec"]["versions"][0]["subresources"] = {"status": {"a": 1}}
