@@ -128,6 +128,7 @@ class Runner:
         return [step for step in stage.steps if step.name not in skipped]
 
     def run(self, stage: Stage, step: Step) -> None:
+        self.directory.mkdir(parents=True, exist_ok=True)
         previous = self.step_results(stage).get(step.name)
         # This run must replace the previous result even if this host's clock is behind.
         start_s = max(time.time(), previous.began_s + 0.001 if previous else 0.0)

@@ -94,6 +94,16 @@ def test_another_host_continues_from_the_record_and_its_failure_replaces_a_pass(
     assert str(tmp_path) not in second.format_record([stage])
 
 
+def test_a_new_host_repeats_a_recorded_failure(tmp_path: Path) -> None:
+    stage = Stage("some", [Step("test -e fixed")])
+    first = runner(tmp_path)
+    assert resume(first, stage) == FAILED
+    (tmp_path / RECORD).parent.mkdir(parents=True)
+    (tmp_path / RECORD).write_text(first.format_record([stage]))
+    (tmp_path / "fixed").touch()
+    assert resume(replace(first, directory=tmp_path / "other host"), stage) == PASSED
+
+
 def test_a_later_failure_on_another_host_replaces_a_local_pass(tmp_path: Path) -> None:
     probe = Step("test ! -e broken")
     stage = Stage("some", [probe])
