@@ -177,6 +177,9 @@ _FEATURES = {
     "low-ports": Feature("run the tests as root", _can_bind_low_port),
     "cgroups": Feature(_AS_ROOT, _succeeds(_CREATE_CGROUP)),
     "priorities": Feature(_AS_ROOT, _succeeds('[ "$(nice -n -1 nice)" -lt "$(nice)" ]')),
+    "negative-oom-scores": Feature(
+        "run the tests with CAP_SYS_RESOURCE", _succeeds("echo -997 > /proc/self/oom_score_adj")
+    ),
     "autogroups": Feature(
         "use a kernel with CONFIG_SCHED_AUTOGROUP", Path("/proc/self/autogroup").exists
     ),
@@ -188,6 +191,11 @@ _FEATURES = {
     ),
     "fuse": Feature(
         "load the kernel module fuse", Path("/dev/fuse").is_char_device, ("mounts", "libfuse")
+    ),
+    "dummy-interfaces": Feature(
+        "load the kernel module dummy",
+        _succeeds("unshare --net ip link add name probe type dummy"),
+        ("network-namespaces",),
     ),
     "nfqueue": Feature(
         "load the kernel module xt_NFQUEUE",
@@ -206,6 +214,10 @@ _FEATURES = {
             "{ type nat hook output priority 0; }; add rule ip t c dnat to 127.0.0.1'"
         ),
         ("pod-networks",),
+    ),
+    "nfs-kernel": Feature(
+        "load the kernel modules nfs and nfsd, and install mount.nfs",
+        _succeeds("grep -w nfs /proc/filesystems; grep -w nfsd /proc/filesystems; type mount.nfs"),
     ),
     "nfs": Feature(
         _IN_VM,

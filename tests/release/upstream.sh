@@ -4,7 +4,7 @@
 # IMAGE_DIRECTORY is "", the nodes pull the test images. REGISTRIES is a file for
 # `raykube up --registries`, or "".
 # With ginkgo on the PATH, the tests that are not marked as serial run in parallel.
-# With RELEASE_RESULTS, the version and the JUnit report of e2e.test go to $RELEASE_RESULTS/SUITE.
+# With RELEASE_RESULTS, the version and the reports of e2e.test go to $RELEASE_RESULTS/SUITE.
 set -euo pipefail
 if [[ $1 = e2e* ]]; then
   # Storage tests enter the mount namespace of PID 1, and their CSI drivers need shared mounts.
@@ -18,6 +18,7 @@ up=(raykube up --host-files never ${registries:+--registries "$registries"})
 options=(--no-color --timeout=8h)
 arguments=(--kubeconfig "$KUBECONFIG" --provider skeleton)
 whole_host='Mount propagation'
+touch "$work/not-run.tsv"
 case $suite in
 conformance)
   "${up[@]}" --nodes 2
@@ -58,6 +59,8 @@ EOF
   # This is kind's filter, without the conformance tests and those that need SSH or a cloud.
   options+=('--label-filter=Feature: isEmpty && !Slow && !Disruptive && !Flaky && !Conformance')
   options+=('--skip=Provider:|SSH|crictl')
+  options+=('--skip=OCPFeatureGate:')  # Only OpenShift's build of the suite has these tests.
+  PYTHONPATH=tests python -P -m release.upstream_needs >"$work/not-run.tsv"
   ;;
 *)
   echo "unknown suite $suite: choose conformance, node, e2e, e2e-network or e2e-host" >&2
@@ -71,8 +74,16 @@ if [[ -n ${RELEASE_RESULTS:-} && $suite != node ]]; then
   mkdir -p "$reports"
   rm -f "$reports/junit_01.xml"  # A run that crashes must not leave an earlier run's report.
   { "$executable" --version | tail -1; sha256sum <"$executable" | cut -d' ' -f1; } >"$reports/executable"
+  # The real run's report does not say which filter has excluded a test, so list the selected tests.
+  "$executable" "${options[@]/--/--ginkgo.}" --ginkgo.dry-run "${arguments[@]}" \
+    --report-dir "$reports" --report-prefix selected_ >/dev/null
+  cp "$work/not-run.tsv" "$reports"
   arguments+=(--report-dir "$reports" --disable-log-dump)
 fi
+while IFS=$'\t' read -r pattern reason; do
+  echo "Not running the tests that match $pattern, because $reason"
+  options+=("--skip=$pattern")
+done <"$work/not-run.tsv"
 run=("$executable" "${options[@]/--/--ginkgo.}")
 ! command -v ginkgo >/dev/null || run=(ginkgo --procs 8 "${options[@]}" "$executable" --)
 status=0

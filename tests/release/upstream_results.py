@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -41,12 +42,28 @@ def read(results: Path, stage: str) -> Report:
     try:
         version, sha256 = (directory / "executable").read_text().splitlines()
         cases = ElementTree.parse(directory / "junit_01.xml").iter("testcase")
+        excluded = _read_excluded(directory)
     except (OSError, ValueError, ElementTree.ParseError) as error:
         raise ValueError(f"{stage} has no report ({error}): repeat it with --again") from None
     outcomes = [outcome for outcome in map(_read_outcome, cases) if outcome]
     if not outcomes:
         raise ValueError(f"the report of {stage} has no tests: repeat it with --again")
-    return Report(stage, version, sha256, outcomes)
+    return Report(stage, version, sha256, outcomes + excluded)
+
+
+def _read_excluded(directory: Path) -> list[Outcome]:
+    """Return the stage's tests that were excluded because the host lacks a feature."""
+    lines = (directory / "not-run.tsv").read_text().splitlines()
+    reasons = dict(line.split("\t") for line in lines)
+    # A dry run reports each selected test as passed.
+    cases = ElementTree.parse(directory / "junit_selected_01.xml").iter("testcase")
+    excluded = []
+    for outcome in filter(None, map(_read_outcome, cases)):
+        for pattern, reason in reasons.items():
+            if re.search(pattern, outcome.test):
+                excluded.append(Outcome(outcome.test, NOT_RUN, reason))
+                break
+    return excluded
 
 
 def read_table(path: Path, stage: str) -> Report:

@@ -15,7 +15,7 @@ import pytest
 
 from release import benchmarks, measurements, publishing, upstream_results
 from release.benchmarks import API, BENCHMARKS, CAPACITY, EVERYDAY, UNLIMITED
-from release.runner import RECORD, Runner, Stage, Step
+from release.runner import NOT_RUN, RECORD, Runner, Stage, Step
 from release.stages import ROOT
 
 HOST = dict.fromkeys(["cpu", "cores", "memory_gb", "python", "ray", "etcd", "kubernetes"], 2)
@@ -28,6 +28,11 @@ JUNIT = """<testsuites><testsuite>
 <testcase name="[It] excluded" status="skipped"><skipped message="skipped"/></testcase>
 <testcase name="[It] resizes" status="skipped"><skipped message="skipped - needs v2"/></testcase>
 <testcase name="[It] hangs" status="timedout"><failure type="timedout"/></testcase>
+</testsuite></testsuites>"""
+SELECTED = """<testsuites><testsuite>
+<testcase name="[It] serves a, b" status="passed"/>
+<testcase name="[It] mounts NFS" status="passed"/>
+<testcase name="[It] mounts NFS slowly" status="skipped"><skipped message="skipped"/></testcase>
 </testsuite></testsuites>"""
 
 
@@ -76,6 +81,8 @@ def runner(tmp_path: Path) -> Runner:
         (tmp_path / "results" / stage).mkdir(parents=True)
         (tmp_path / "results" / stage / "executable").write_text("v1.36.0\n0123\n")
         (tmp_path / "results" / stage / "junit_01.xml").write_text(JUNIT)
+        (tmp_path / "results" / stage / "junit_selected_01.xml").write_text(SELECTED)
+        (tmp_path / "results" / stage / "not-run.tsv").touch()
     return Runner(tmp_path, tmp_path / "results", "abc", print, ["old"])
 
 
@@ -111,6 +118,16 @@ def test_each_selected_upstream_test_is_published_with_its_result(runner: Runner
     assert (
         "e2e, with e2e.test v1.36.0: 1 passed, 1 failed, 1 not run\n  1 not run: needs v2" in lines
     )
+
+
+def test_a_selected_test_that_the_host_cannot_run_is_reported_with_the_reason(
+    runner: Runner,
+) -> None:
+    (runner.directory / "e2e" / "not-run.tsv").write_text("NFS|nfs\tno NFS\nmounts\tno mounts\n")
+    outcomes = upstream_results.read(runner.directory, "e2e").outcomes
+    assert [each for each in outcomes if "NFS" in each.test] == [
+        upstream_results.Outcome("mounts NFS", NOT_RUN, "no NFS")
+    ]
 
 
 def test_the_results_of_upstream_tests_from_several_hosts_are_merged(runner: Runner) -> None:
