@@ -181,7 +181,11 @@ class ImageManager:
         whole = f"{text}: ErrImagePull: {failed.message}"
         if not failed.told:
             tell("Warning", "Failed", "Error: ImagePullBackOff")
-        raise ImageNotReady("ImagePullBackOff", whole, failed.until_s - now_s)
+        raise ImageNotReady("ImagePullBackOff", whole, self._recheck_s(failed.until_s - now_s))
+
+    def _recheck_s(self, wait_s: float) -> float:
+        """Limit a wait during a pull's backoff, because the image may be loaded meanwhile."""
+        return min(wait_s, self._limits.initial_s)
 
     async def _pull(self, request: Request, tell: Tell, *, is_remote: bool) -> tuple[Image, float]:
         """Pull an image, and return it with the duration in seconds."""
@@ -235,7 +239,7 @@ class ImageManager:
         delay_s = min(before.delay_s * 2, self._limits.max_s) if before else self._limits.initial_s
         self._failed[place] = _PullBackoff(cause, self._clock.wall() + delay_s, delay_s)
         tell("Warning", "Failed", f'Failed to pull image "{request.image}": {cause}')
-        return self._not_ready(tell, "ErrImagePull", cause, delay_s / 2)
+        return self._not_ready(tell, "ErrImagePull", cause, self._recheck_s(delay_s / 2))
 
     def _not_ready(
         self, tell: Tell, reason: str, message: str, retry_s: float | None = None

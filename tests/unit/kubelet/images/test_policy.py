@@ -153,6 +153,23 @@ def test_failures_are_backed_off_and_forgotten_after_a_success(tmp_path: Path) -
     asyncio.run(run())
 
 
+def test_an_image_that_is_loaded_during_a_long_backoff_is_used_soon(tmp_path: Path) -> None:
+    async def run() -> None:
+        service = Service()
+        service.failures = ["not found"] * 6
+        pod = Pod(tmp_path, service, "app:1")
+        for _ in range(5):
+            await pod.pulled()
+            pod.clock.now_s += 300
+        assert await pod.pulled() == "ErrImagePull 10"
+        pod.clock.now_s += 10
+        assert await pod.ask() == "ImagePullBackOff 10"
+        service.images["app:1"] = HERE
+        assert await pod.ask() == ""
+
+    asyncio.run(run())
+
+
 def test_deleting_a_pod_cancels_its_pull(tmp_path: Path) -> None:
     async def run() -> None:
         service = Service()
