@@ -51,6 +51,12 @@ def test_a_race_between_the_collectors_workers_can_end_as_upstreams_did(simulate
     assert any(simulate(_RACE, seed) == RECORDED[_RACE] for seed in range(10))
 
 
+@pytest.mark.more
+def test_a_foreground_deletion_reaches_indirect_dependents_with_any_timing(simulate):
+    name = "ownership-15"
+    assert [seed for seed in range(10) if simulate(name, seed) != RECORDED[name]] == []
+
+
 def test_every_family_and_default_scenario_is_recorded():
     assert scenarios.FAMILIES.keys() <= set(map(scenarios.family_of, RECORDED))
     assert RECORDED.keys() >= _DEFAULT

@@ -260,9 +260,11 @@ class GarbageCollector(Controller):
         """
         blocking = [n for n in self._graph.dependents(owner.uid) if n.blocks(owner.uid)]
         if not blocking:
-            if owner.finalizers != {FOREGROUND}:
-                # Another finalizer keeps the owner, which its dependents would then take for alive.
-                for dependent in self._graph.dependents(owner.uid):
+            # Dependents would take an owner that another finalizer keeps for alive.
+            is_kept = owner.finalizers != {FOREGROUND}
+            for dependent in self._graph.dependents(owner.uid):
+                # A dependent passes the foreground policy on only if it sees the finalizer.
+                if is_kept or self._graph.dependents(dependent.uid):
                     with contextlib.suppress(ApiError, UnknownKind):
                         await self._judge(dependent)
             await self._drop_finalizer(owner, FOREGROUND)
