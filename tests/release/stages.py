@@ -242,7 +242,7 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
     )
     return [
         suite("conformance", inputs.e2e, "--e2e", "446"),
-        suite("node", inputs.node_tests, "--node-tests", "148"),
+        suite("node", inputs.node_tests, "--node-tests", "154"),
         # Many of these tests skip themselves, depending on the host.
         suite("e2e", inputs.e2e, "--e2e", r"\d{3,}"),
         suite("e2e-network", inputs.e2e, "--e2e", "6"),
