@@ -103,10 +103,12 @@ class LocalImages:
             "the image exists, but other hosts do not know it yet: see `raykube logs`"
         )
 
-    async def find(self, reference: str) -> Image | None:
+    async def find(self, reference: str, *, may_be_stale: bool = False) -> Image | None:
+        """Look an image up. `may_be_stale` allows missing a recent load on another host."""
         name = _parse(reference)
         if self._shared_catalog is not None and name.name != HOST_NAME:
-            await self._shared_catalog.refresh(is_missing=self.store.find(name) is None)
+            is_missing = not may_be_stale and self.store.find(name) is None
+            await self._shared_catalog.refresh(is_missing=is_missing)
         stored = self._find(reference, name)
         if stored is not None:
             return _image(stored)

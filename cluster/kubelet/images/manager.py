@@ -118,6 +118,7 @@ class ImageManager:
         self._tasks = Tasks(clock)
         self._pulls: dict[tuple[str, str, int, str], asyncio.Task[tuple[Image, float]]] = {}
         self._failed: dict[tuple[str, str], _PullBackoff] = {}
+        self._loaded_ids: dict[tuple[str, str], str] = {}
 
     async def ensure(self, request: Request, tell: Tell) -> Image:
         """Return the image once the pull policy is satisfied. Raises ImageNotReady."""
@@ -128,6 +129,8 @@ class ImageManager:
         found = await self._present(request, tell)
         if found == HOST_IMAGE:
             return found
+        if found is not None and found.loaded:
+            self._reset_backoff_after_load(request, found)
         if found is not None and found.is_remote:
             raise self._start_pull(request, tell, is_remote=True)
         if found is not None and request.policy != "Always" and await self._may_use(request, found):
@@ -138,6 +141,13 @@ class ImageManager:
             tell("Warning", "ErrImageNeverPull", text)
             raise self._not_ready(tell, "ErrImageNeverPull", text)
         raise self._start_pull(request, tell, is_remote=False)
+
+    def _reset_backoff_after_load(self, request: Request, image: Image) -> None:
+        """Forget the failures from before the image was loaded, but not those since then."""
+        place = (request.pod_uid, request.image)
+        if self._loaded_ids.get(place) != image.id:
+            self._loaded_ids[place] = image.id
+            self._failed.pop(place, None)
 
     def _start_pull(self, request: Request, tell: Tell, *, is_remote: bool) -> ImageNotReady:
         self._hold_back(request, tell)
@@ -159,19 +169,29 @@ class ImageManager:
             text = f'Failed to apply default image tag "{request.image}": {error}'
             tell("Warning", "InspectFailed", text)
             raise self._not_ready(tell, "InvalidImageName", text) from None
+        service = self._access.service
         try:
-            return await self._access.service.find(request.image)
+            if isinstance(service, LocalImages) and self._active_backoff(request):
+                # Each waiting pod repeats this lookup every few seconds, so spare the API server.
+                return await service.find(request.image, may_be_stale=True)
+            return await service.find(request.image)
         except PullFailed as error:
             text = f'Failed to inspect image "{request.image}": {error}'
             tell("Warning", "InspectFailed", text)
             raise self._not_ready(tell, "ImageInspectError", text) from None
 
-    def _hold_back(self, request: Request, tell: Tell) -> None:
+    def _active_backoff(self, request: Request) -> _PullBackoff | None:
         failed = self._failed.get((request.pod_uid, request.image))
         now_s = self._clock.wall()
         if failed is None or now_s >= failed.until_s:
-            return
+            return None
         if now_s + failed.delay_s < failed.until_s:  # The clock was set back.
+            return None
+        return failed
+
+    def _hold_back(self, request: Request, tell: Tell) -> None:
+        failed = self._active_backoff(request)
+        if failed is None:
             return
         text = f'Back-off pulling image "{request.image}"'
         if not failed.told:
@@ -181,7 +201,8 @@ class ImageManager:
         whole = f"{text}: ErrImagePull: {failed.message}"
         if not failed.told:
             tell("Warning", "Failed", "Error: ImagePullBackOff")
-        raise ImageNotReady("ImagePullBackOff", whole, self._recheck_s(failed.until_s - now_s))
+        remaining_s = failed.until_s - self._clock.wall()
+        raise ImageNotReady("ImagePullBackOff", whole, self._recheck_s(remaining_s))
 
     def _recheck_s(self, wait_s: float) -> float:
         """Limit a wait during a pull's backoff, because the image may be loaded meanwhile."""
@@ -253,6 +274,8 @@ class ImageManager:
         self._access.forget(pod_uid)
         for key in [key for key in self._failed if key[0] == pod_uid]:
             del self._failed[key]
+        for key in [key for key in self._loaded_ids if key[0] == pod_uid]:
+            del self._loaded_ids[key]
         await self._cancel([key for key in self._pulls if key[0] == pod_uid])
 
     async def stop(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -13,8 +14,10 @@ import pytest
 
 from actors.seams.clock import SystemClock
 from actors.simulation.loop import VirtualLoop
+from cluster.engine.images import settings
 from cluster.engine.images.local import LocalImages
 from cluster.engine.images.roots import InUse
+from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.images import HOST_IMAGE, Credentials, Image, PullFailed
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.host import node_object
@@ -166,6 +169,45 @@ def test_an_image_that_is_loaded_during_a_long_backoff_is_used_soon(tmp_path: Pa
         assert await pod.ask() == "ImagePullBackOff 10"
         service.images["app:1"] = HERE
         assert await pod.ask() == ""
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("policy", "is_remote"), [("Always", False), ("IfNotPresent", True)])
+def test_loading_an_image_resets_the_backoff_once(
+    tmp_path: Path, policy: str, is_remote: bool
+) -> None:
+    async def run() -> None:
+        service = Service()
+        service.failures = ["not found"] * 3
+        pod = Pod(tmp_path, service, "app:1", policy)
+        await pod.pulled()
+        pod.clock.now_s += 10
+        await pod.pulled()
+        assert await pod.ask() == "ImagePullBackOff 10"
+        service.images["app:1"] = replace(HERE, loaded=True, is_remote=is_remote)
+        assert await pod.pulled() == "ErrImagePull 5"
+        assert await pod.ask() == "ImagePullBackOff 10"
+
+    asyncio.run(run())
+
+
+def test_a_lookup_during_a_backoff_does_not_ask_the_api_server(tmp_path: Path) -> None:
+    async def run() -> None:
+        store = ImageStore(str(tmp_path / "images"))
+        store.create()
+        images = LocalImages(store, settings.parse({}), mock.Mock(), "never")
+        catalog = mock.AsyncMock()
+        images.share(mock.Mock(), catalog)
+        pod = Pod(tmp_path, images, "app:1")
+        pod.clock.sleep = asyncio.sleep
+        with mock.patch.object(images, "pull", side_effect=PullFailed("not found")):
+            assert await pod.pulled() == "ErrImagePull 5"
+            assert await pod.ask() == "ImagePullBackOff 10"
+            pod.clock.now_s += 10
+            await pod.pulled()
+        must_ask = [call.kwargs["is_missing"] for call in catalog.refresh.await_args_list]
+        assert must_ask == [True, False, True]
 
     asyncio.run(run())
 
