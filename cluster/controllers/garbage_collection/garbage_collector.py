@@ -43,6 +43,8 @@ GONE_MAX = 4096
 """How many deleted owners to cache. UIDs are never reused, so one lookup is enough."""
 MIN_DISCOVERY_S = 1.0
 UNSEEN_OWNER_S = 30.0
+PASS_ON_S = 2.0
+"""How long dependents without `blockOwnerDeletion` may delay a foreground deletion."""
 
 
 class UnknownKind(ClientError):
@@ -260,17 +262,30 @@ class GarbageCollector(Controller):
         """
         blocking = [n for n in self._graph.dependents(owner.uid) if n.blocks(owner.uid)]
         if not blocking:
-            # Dependents would take an owner that another finalizer keeps for alive.
-            is_kept = owner.finalizers != {FOREGROUND}
-            for dependent in self._graph.dependents(owner.uid):
-                # A dependent passes the foreground policy on only if it sees the finalizer.
-                if is_kept or self._graph.dependents(dependent.uid):
-                    with contextlib.suppress(ApiError, UnknownKind):
-                        await self._judge(dependent)
+            await self._pass_foreground_on(owner)
             await self._drop_finalizer(owner, FOREGROUND)
         for dependent in blocking:
             if not dependent.deletes_dependents:
                 self.queue.add(dependent.uid)
+
+    async def _pass_foreground_on(self, owner: Node) -> None:
+        """Check the dependents that do not block an owner, while the owner has its finalizer."""
+        dependents = self._graph.dependents(owner.uid)
+        if owner.finalizers != {FOREGROUND}:
+            # Another finalizer keeps the owner, which its dependents would then take for alive.
+            await self._judge_all(dependents)
+            return
+        # A dependent passes the policy on to its own dependents only if it sees the finalizer.
+        # This is best effort, because these dependents must not block the owner.
+        parents = [each for each in dependents if self._graph.dependents(each.uid)]
+        with contextlib.suppress(TimeoutError, ClientError):
+            async with timeout(self.clock, PASS_ON_S):
+                await self._judge_all(parents)
+
+    async def _judge_all(self, nodes: Sequence[Node]) -> None:
+        for node in nodes:
+            with contextlib.suppress(ApiError, UnknownKind):
+                await self._judge(node)
 
     async def _judge(self, node: Node) -> None:
         """Delete an object if it is garbage, retrying with the live object if the cached one is

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from cluster.controllers.garbage_collection import garbage_collector
@@ -47,6 +49,55 @@ def test_foreground_deletion_waits_for_the_dependents(control_plane):
         release = {"metadata": {"finalizers": None}}
         await plane.client.patch("configmaps", "child", release, "default")
         await plane.gone("configmaps", "child")
+        await plane.gone("configmaps", "owner")
+
+    control_plane(test)
+
+
+async def non_blocking_family(plane):
+    """Create a child that does not block its owner, and a grandchild that blocks the child."""
+    owner = await plane.client.create("configmaps", configmap("owner"))
+    child = configmap("child", owner)
+    child["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = False
+    child = await plane.client.create("configmaps", child)
+    grandchild = configmap("grandchild", child, finalizers=["example.com/hold"])
+    await plane.client.create("configmaps", grandchild)
+
+
+def test_a_foreground_deletion_passes_through_a_dependent_whose_own_check_is_late(
+    control_plane, monkeypatch
+):
+    reconcile = garbage_collector.GarbageCollector.reconcile
+
+    async def check_only_owner(collector, key):
+        node = collector._graph.get(key)
+        return await reconcile(collector, key) if node and node.name == "owner" else None
+
+    monkeypatch.setattr(garbage_collector.GarbageCollector, "reconcile", check_only_owner)
+
+    async def test(plane):
+        await plane.manager()
+        await non_blocking_family(plane)
+        await plane.client.delete("configmaps", "owner", "default", propagation="Foreground")
+        await plane.gone("configmaps", "owner")
+        child = await plane.client.get("configmaps", "child", "default")
+        assert child["metadata"].get("finalizers") == ["foregroundDeletion"]
+
+    control_plane(test)
+
+
+def test_a_non_blocking_dependent_whose_deletion_hangs_does_not_keep_its_owner(
+    control_plane, monkeypatch
+):
+    async def hang(*_):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(garbage_collector.GarbageCollector, "_delete", hang)
+
+    async def test(plane):
+        await plane.manager()
+        await non_blocking_family(plane)
+        await plane.client.delete("configmaps", "owner", "default", propagation="Foreground")
         await plane.gone("configmaps", "owner")
 
     control_plane(test)
