@@ -54,6 +54,9 @@ kind: KubeletConfiguration
 ociHandlers: {test-handler: [runc]}  # The tests of RuntimeClasses expect this handler.
 EOF
   up+=(--kubelet-config "$work/kubelet.yaml")
+  # A test copies kubectl into a pod, where a symbolic link would have no target.
+  cp --dereference "$(command -v kubectl)" "$work/kubectl"
+  arguments+=(--kubectl-path "$work/kubectl")
   arguments+=(--num-nodes 3)  # Otherwise the tests that need several nodes skip themselves.
   "${up[@]}" --nodes 3 --node-label=topology.kubernetes.io/zone={a@node-0,b@node-1,c@node-2}
   # This is kind's filter, without the conformance tests and those that need SSH or a cloud.
