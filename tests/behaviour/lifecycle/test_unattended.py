@@ -26,6 +26,11 @@ from cluster.cli.main import main
 pki.VALID = datetime.timedelta(seconds=float(sys.argv.pop(1)))
 main()
 """
+UNDER_THE_TESTS_LOCK = """
+import contextlib
+from cluster.lifecycle import intents
+intents.exclusive = lambda *_: contextlib.nullcontext()
+"""
 
 
 def is_renewed(cluster: StatefulCluster) -> bool:
@@ -57,8 +62,11 @@ def test_a_cluster_recovers_from_expired_certificates() -> None:
         cluster.fill()
         cluster.raykube("stop")
         valid_s = seconds(15)
-        assert cluster.python("-c", SHORT_LIVED, str(valid_s), "start", "--wait=0").returncode == 0
-        with intents.exclusive(str(cluster.directory), Progress()):  # This delays the renewal.
+        # The lock delays the renewal, which could get the lock first if `start` released it.
+        with intents.exclusive(str(cluster.directory), Progress()):
+            program = UNDER_THE_TESTS_LOCK + SHORT_LIVED
+            done = cluster.python("-c", program, str(valid_s), "start", "--wait=0")
+            assert done.returncode == 0, done.stderr
             eventually(
                 lambda: "have expired" in cluster.raykube("status", code=5).stderr,
                 usual_s=valid_s + 60,
