@@ -51,8 +51,11 @@ _MORE_TESTS = (
     "tests/behaviour/hosts/test_[f-m]*.py",
     "tests/behaviour/hosts/test_[n-z]*.py",
     "tests/behaviour/cluster/test_*.py",
+    "tests/behaviour/lifecycle/test_interruptions.py",
+    "tests/behaviour/lifecycle/test_[a-h]*.py",
     "tests/behaviour/lifecycle/test_*.py",
     "tests/behaviour/handle/test_*.py",
+    "tests/behaviour/tools/test_operator_*.py",
     "tests/behaviour/**/test_*.py",
     "tests/**/test_*.py",
 )
