@@ -171,6 +171,10 @@ class Host:
         self.server = GeneratorServer()
         await self.server.start(system_seams(), self._config)
 
+    def disconnect(self) -> None:
+        """Remove the socket. A server that stops would still respond to a request in flight."""
+        Path(self._config["socket"]).unlink()
+
     async def exchange(self, request: Any) -> Any:
         if order := request["order"]:
             self.orders.append(order["verb"])
@@ -271,11 +275,11 @@ def test_a_run_that_loses_a_generator_is_undecided(
     async def disturb() -> None:
         if fate == "abandoned":
             monkeypatch.setattr(remote_generators, "SILENCE_MAX_S", 0)
-            return
-        if fate == "lost":
+        elif fate == "lost":
             monkeypatch.setattr(generator_pool, "SILENCE_MAX_S", 0)
-        await hosts[-1].server.stop()
-        if fate == "restarted":
+            hosts[-1].disconnect()
+        else:
+            await hosts[-1].server.stop()
             await hosts[-1].start()
 
     maps = {"name": "maps", "template": "{apiVersion: v1, kind: ConfigMap}", "count": 3}
