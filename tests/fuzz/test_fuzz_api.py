@@ -17,6 +17,8 @@ from patience import seconds
 
 SECONDS = float(os.environ.get("RAYKUBE_FUZZ_SECONDS", "25"))
 SEED = int(os.environ.get("RAYKUBE_FUZZ_SEED", "1"))
+TURNS_MIN = 30
+"""A slow host takes longer than `SECONDS`, instead of testing almost nothing."""
 EXAMPLES = 4
 """Of each operation, each time that it is its turn."""
 NULL_FIELDS = (
@@ -69,7 +71,7 @@ def test_no_request_gets_500_and_responses_match_the_schema(api: Any) -> None:
     operations = Operations(api)
     assert len(operations.roots) > 20
     end_s, turns, codes, wrong = time.monotonic() + SECONDS, 0, {}, {}
-    while time.monotonic() < end_s:
+    while turns < TURNS_MIN or time.monotonic() < end_s:
         operation = operations.pick()
         try:
             tried(operation, call, SEED * 100_000 + turns, codes)
