@@ -30,6 +30,7 @@ node)
   kubectl create serviceaccount tests
   kubectl create clusterrolebinding tests --clusterrole cluster-admin --serviceaccount default:tests
   arguments+=(--node-name node-0 --bearer-token "$(kubectl create token tests --duration 8h)")
+  arguments+=(--dns-domain cluster.local)  # In this suite, the default is empty.
   options+=('--label-filter=!Serial')
   ;;
 e2e-host)
