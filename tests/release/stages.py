@@ -96,7 +96,7 @@ def stages(inputs: Inputs) -> list[Stage]:
         Stage(
             "coverage",
             [Step("scripts/coverage", r"of the source: [1-9].*")],
-            needs_root or _needs_python("3.14"),
+            needs_root or _needs_program("python3.14"),
         ),
         Stage("site", [Step("scripts/site", "Documentation built")]),
         *_versions(),
@@ -200,7 +200,7 @@ def _versions() -> list[Stage]:
                     _SOME_PASSED,
                 )
             ],
-            _needs_python(python),
+            _needs_program(f"python{python}"),
         )
         for name, python, ray in (
             ("oldest", pythons[0], oldest_ray),
@@ -209,8 +209,8 @@ def _versions() -> list[Stage]:
     ]
 
 
-def _needs_python(version: str) -> str:
-    return "" if shutil.which(f"python{version}") else f"needs python{version} on the PATH"
+def _needs_program(name: str) -> str:
+    return "" if shutil.which(name) else f"needs {name} on the PATH"
 
 
 def _charts(directory: str | None, needs_root: str) -> Stage:
@@ -222,11 +222,13 @@ def _charts(directory: str | None, needs_root: str) -> Stage:
 
 
 def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
-    def suite(name: str, executable: str | None, option: str, passed: str) -> Stage:
+    def suite(
+        name: str, executable: str | None, option: str, passed: str, missing: str = ""
+    ) -> Stage:
         arguments = join([name, executable or "", inputs.images or "", inputs.registries or ""])
         evidence = rf"\b{passed} Passed \| 0 Failed"
         step = Step(f"tests/release/upstream.sh {arguments}", evidence, f"upstream.sh {name}")
-        return Stage(name, [step], needs_root if executable else f"needs {option}")
+        return Stage(name, [step], (needs_root or missing) if executable else f"needs {option}")
 
     assets = "KUBEBUILDER_ASSETS=$(.venv/bin/raykube envtest path); export KUBEBUILDER_ASSETS"
     # One step runs all executables, so that its result is found without the option too.
@@ -247,7 +249,8 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         suite("conformance", inputs.e2e, "--e2e", "446"),
         suite("node", inputs.node_tests, "--node-tests", "154"),
         # Many of these tests skip themselves, depending on the host.
-        suite("e2e", inputs.e2e, "--e2e", r"\d{3,}"),
+        # One test runs a pod with a RuntimeClass, and does not check that its handler exists.
+        suite("e2e", inputs.e2e, "--e2e", r"\d{3,}", _needs_program("runc")),
         suite("e2e-network", inputs.e2e, "--e2e", "6"),
         suite("e2e-host", inputs.e2e, "--e2e", "1"),
         Stage("go-tests", [go_tests], "" if go_commands else "needs --go-test"),
