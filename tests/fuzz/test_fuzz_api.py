@@ -18,7 +18,7 @@ from patience import seconds
 SECONDS = float(os.environ.get("RAYKUBE_FUZZ_SECONDS", "25"))
 SEED = int(os.environ.get("RAYKUBE_FUZZ_SEED", "1"))
 TURNS_MIN = 30
-"""A slow host takes longer than `SECONDS`, instead of testing almost nothing."""
+"""Run this many turns even after `SECONDS`, so that a slow host still tests enough."""
 EXAMPLES = 4
 """Of each operation, each time that it is its turn."""
 NULL_FIELDS = (

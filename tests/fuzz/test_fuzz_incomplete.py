@@ -27,6 +27,8 @@ from cluster.machinery.resources import Resource
 
 SECONDS = float(os.environ.get("RAYKUBE_FUZZ_SECONDS", "25"))
 SEED = int(os.environ.get("RAYKUBE_FUZZ_SEED", "1"))
+TURNS_MIN = 100
+"""Run this many turns even after `SECONDS`, so that a slow host still tests enough."""
 DEFINITIONS = "apiextensions.k8s.io/v1/customresourcedefinitions"
 DEFINITION = {
     "apiVersion": "apiextensions.k8s.io/v1",
@@ -183,7 +185,7 @@ class Writer:
 def test_the_server_tolerates_missing_fields(api: Any, stumbles: Stumbles) -> None:
     writer = Writer(api, stumbles)
     end_s, turns = time.monotonic() + SECONDS, 0
-    while time.monotonic() < end_s:
+    while turns < TURNS_MIN or time.monotonic() < end_s:
         writer.turn()
         turns += 1
     print(f"RAYKUBE_FUZZ_SEED={SEED}: {turns} turns, answers: {dict(sorted(writer.codes.items()))}")
