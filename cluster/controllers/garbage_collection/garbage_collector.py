@@ -44,7 +44,7 @@ GONE_MAX = 4096
 MIN_DISCOVERY_S = 1.0
 UNSEEN_OWNER_S = 30.0
 PASS_ON_S = 2.0
-"""How long to check the non-blocking dependents of an owner that has no other finalizer."""
+"""The timeout for checking non-blocking dependents, if only the foreground finalizer is left."""
 
 
 class UnknownKind(ClientError):
