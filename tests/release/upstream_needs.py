@@ -1,6 +1,6 @@
-"""The host features that some of Kubernetes' tests use without checking for them.
+"""The features that some of Kubernetes' tests use without checking for them.
 
-Run as a program, this module prints a line for each group of tests that this host cannot run: a
+Run as a program, this module prints a line for each group of tests that cannot run here: a
 regular expression for the tests' names, a tab, and the reason.
 """
 
@@ -16,12 +16,20 @@ NEEDS = {
     "dummy-interfaces": r"PrivilegedPod .*should enable privileged commands",
 }
 """The patterns by capability. Go and Python must both understand them."""
+NOT_APPLICABLE = {
+    "should enable checking invariant metrics": (
+        "it checks kube-apiserver's counters for its declarative validation, which raykube lacks"
+    ),
+}
+"""The reasons by pattern. A counter that is always zero would pass without any evidence."""
 
 
 def main() -> None:
     for name, pattern in NEEDS.items():
         if missing := capabilities.first_missing(name):
             print(f"{pattern}\tthe host lacks {missing}: {CAPABILITIES[missing].remedy}")
+    for pattern, reason in NOT_APPLICABLE.items():
+        print(f"{pattern}\t{reason}")
 
 
 if __name__ == "__main__":
