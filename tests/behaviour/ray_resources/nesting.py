@@ -193,7 +193,7 @@ def pods_use_their_tasks_placement_group(kube: raykube.Cluster) -> None:
 def impossible_pods_are_refused(kube: raykube.Cluster) -> None:
     with pytest.raises(RuntimeError, match="no Ray host has"):
         get(nest.remote(kube, cpu=64))
-    with pytest.raises(ValueError, match="such as 0.5 for cpu"):
+    with pytest.raises(ValueError, match=r"such as 0\.5 for cpu"):
         get(nest.remote(kube, cpu="one"))
     with pytest.raises(RuntimeError, match="holds but cannot lend"):
         get(nest.options(num_gpus=0.5).remote(kube, gpus=2))
