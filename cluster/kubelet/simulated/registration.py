@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import Any
 
-from cluster.client import Client
+from cluster.client import Client, UnknownOutcome
 from cluster.kubelet.simulated.nodes import FLEET, Model, new_nodes
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 CONCURRENT = 24
+CREATE_ATTEMPTS = 4
 
 
 async def register(
@@ -19,16 +21,28 @@ async def register(
 ) -> list[str]:
     """Create `count` nodes and return their names. Their fleets then make them Ready.
 
-    Raises ValueError if no addresses are left, or ApiError.
+    Raises ValueError if no addresses are left, ApiError or ClientError.
     """
     existing = (await client.list("nodes"))["items"]
     new = list(new_nodes(count, prefix, model, fleets, existing))
-
-    async def create(node: Object) -> None:
-        await client.create("nodes", node)
-
-    await _each(new, create)
+    await _each(new, partial(_create, client))
     return [node["metadata"]["name"] for node in new]
+
+
+async def _create(client: Client, node: Object) -> None:
+    """Create a node. Retry if the response is lost or late, which happens on a busy host."""
+    for attempt in range(1, CREATE_ATTEMPTS + 1):
+        try:
+            await client.create("nodes", node)
+        except UnknownOutcome:
+            if attempt == CREATE_ATTEMPTS:
+                raise
+            continue
+        except ApiError as error:
+            created_earlier = attempt > 1 and error.reason == "AlreadyExists"
+            if not created_earlier:
+                raise
+        return
 
 
 async def simulated(client: Client) -> list[Object]:
@@ -51,13 +65,17 @@ async def remove(client: Client, names: Iterable[str]) -> None:
 
 
 async def _each(items: Iterable[Any], work: Callable[[Any], Awaitable[None]]) -> None:
-    """Call `work` on each item with bounded concurrency. A failure cancels the other calls."""
+    """Call `work` on each item with bounded concurrency. Raise the first failure."""
     waiting = iter(list(items))
 
     async def worker() -> None:
         for item in waiting:
             await work(item)
 
-    async with asyncio.TaskGroup() as group:
-        for _ in range(CONCURRENT):
-            group.create_task(worker())
+    try:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(CONCURRENT):
+                group.create_task(worker())
+    except ExceptionGroup as errors:
+        first = errors.exceptions[0]
+        raise first from first.__cause__

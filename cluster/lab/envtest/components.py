@@ -8,7 +8,7 @@ from typing import Any
 
 from actors.component import Component
 from actors.seams import Seams
-from cluster.client import Client, ClientConfig
+from cluster.client import Client, ClientConfig, ClientError
 from cluster.controllers.manager import ControllerManager
 from cluster.kubelet.simulated import registration
 from cluster.kubelet.simulated.fleet import Fleet
@@ -54,10 +54,19 @@ async def start(
         await run(Scheduler(), "scheduler", election=ELECTION)
     if options.nodes:
         await run(Fleet(), FLEET, address=HOST)
-        missing = max(0, options.nodes - len(await registration.simulated(client)))
-        await registration.register(client, missing, Model(), fleets=[FLEET], prefix="node")
-        while not all(map(_is_ready, await registration.simulated(client))):
-            await seams.clock.sleep(NODE_CHECK_S)
+        try:
+            await _ensure_nodes(client, options.nodes)
+        except (ApiError, ClientError) as error:
+            advice = "if the host is busy, run fewer tests in parallel"
+            raise OSError(f"could not create the simulated nodes: {error}; {advice}") from error
+
+
+async def _ensure_nodes(client: Client, count: int) -> None:
+    """Create the nodes that an earlier process did not create, and wait until all are Ready."""
+    missing = max(0, count - len(await registration.simulated(client)))
+    await registration.register(client, missing, Model(), fleets=[FLEET], prefix="node")
+    while not all(map(_is_ready, await registration.simulated(client))):
+        await client.seams.clock.sleep(NODE_CHECK_S)
 
 
 async def _drop_lease(client: Client, name: str) -> None:
