@@ -249,7 +249,7 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         suite("conformance", inputs.e2e, "--e2e", "446"),
         suite("node", inputs.node_tests, "--node-tests", "154"),
         # Many of these tests skip themselves, depending on the host.
-        # One test runs a pod with a RuntimeClass, and does not check that its handler exists.
+        # `upstream.sh` maps a RuntimeClass handler to runc, and one test assumes that it works.
         suite("e2e", inputs.e2e, "--e2e", r"\d{3,}", _needs_program("runc")),
         suite("e2e-network", inputs.e2e, "--e2e", "6"),
         suite("e2e-host", inputs.e2e, "--e2e", "1"),

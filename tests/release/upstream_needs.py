@@ -17,11 +17,12 @@ NEEDS = {
 }
 """The patterns by capability. Go and Python must both understand them."""
 NOT_APPLICABLE = {
+    # If raykube exported these counters as constant zeros, the test would pass but check nothing.
     "should enable checking invariant metrics": (
         "it checks kube-apiserver's counters for its declarative validation, which raykube lacks"
     ),
 }
-"""The reasons by pattern. A counter that is always zero would pass without any evidence."""
+"""The reasons by pattern."""
 
 
 def main() -> None:

@@ -52,7 +52,7 @@ def read(results: Path, stage: str) -> Report:
 
 
 def _read_excluded(directory: Path) -> list[Outcome]:
-    """Return the stage's tests that were excluded because the host lacks a feature."""
+    """Return the stage's tests that do not apply to raykube or need a feature the host lacks."""
     lines = (directory / "not-run.tsv").read_text().splitlines()
     reasons = dict(line.split("\t") for line in lines)
     # A dry run reports each selected test as passed.

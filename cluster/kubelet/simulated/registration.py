@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
@@ -11,6 +12,8 @@ from cluster.client import Client, UnknownOutcome
 from cluster.kubelet.simulated.nodes import FLEET, Model, new_nodes
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 CONCURRENT = 24
 CREATE_ATTEMPTS = 4
@@ -34,15 +37,15 @@ async def _create(client: Client, node: Object) -> None:
     for attempt in range(1, CREATE_ATTEMPTS + 1):
         try:
             await client.create("nodes", node)
-        except UnknownOutcome:
-            if attempt == CREATE_ATTEMPTS:
+            return
+        except (ApiError, UnknownOutcome) as error:
+            exists = isinstance(error, ApiError) and error.reason == "AlreadyExists"
+            if exists and attempt > 1:
+                return  # An earlier attempt created the node.
+            timed_out = isinstance(error, UnknownOutcome) or error.code == 504
+            if not timed_out or attempt == CREATE_ATTEMPTS:
                 raise
-            continue
-        except ApiError as error:
-            created_earlier = attempt > 1 and error.reason == "AlreadyExists"
-            if not created_earlier:
-                raise
-        return
+            log.warning("retrying the creation of node %s: %s", node["metadata"]["name"], error)
 
 
 async def simulated(client: Client) -> list[Object]:
@@ -65,7 +68,7 @@ async def remove(client: Client, names: Iterable[str]) -> None:
 
 
 async def _each(items: Iterable[Any], work: Callable[[Any], Awaitable[None]]) -> None:
-    """Call `work` on each item with bounded concurrency. Raise the first failure."""
+    """Call `work` on each item with bounded concurrency. A failure cancels the other calls."""
     waiting = iter(list(items))
 
     async def worker() -> None:
@@ -77,5 +80,6 @@ async def _each(items: Iterable[Any], work: Callable[[Any], Awaitable[None]]) ->
             for _ in range(CONCURRENT):
                 group.create_task(worker())
     except ExceptionGroup as errors:
+        # Callers expect an ApiError or a ClientError, and the other failures are usually the same.
         first = errors.exceptions[0]
         raise first from first.__cause__

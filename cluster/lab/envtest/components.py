@@ -31,7 +31,7 @@ async def start(
 ) -> None:
     """Start the optional controllers, scheduler and simulated nodes, and wait for ready nodes.
 
-    `access` holds the settings with which they connect to the API server.
+    `access` holds the settings with which they connect to the API server. Raises OSError.
     """
     client = Client(ClientConfig.from_dict(access), seams, "raykube-envtest")
     stops.push_async_callback(client.close)
@@ -40,25 +40,27 @@ async def start(
         await component.start(seams, {"name": name, "client": access, **config})
         stops.push_async_callback(component.stop)
 
-    if options.controllers:
-        await _drop_lease(client, ControllerManager.lease_name)
-        await run(
-            ControllerManager(),
-            "controller-manager",
-            election=ELECTION,
-            controllers=options.controllers,
-            service_account_key=api_settings["service_account"].get("key", ""),
-        )
-    if options.scheduler:
-        await _drop_lease(client, Scheduler.lease_name)
-        await run(Scheduler(), "scheduler", election=ELECTION)
-    if options.nodes:
-        await run(Fleet(), FLEET, address=HOST)
-        try:
+    try:
+        if options.controllers:
+            await _drop_lease(client, ControllerManager.lease_name)
+            await run(
+                ControllerManager(),
+                "controller-manager",
+                election=ELECTION,
+                controllers=options.controllers,
+                service_account_key=api_settings["service_account"].get("key", ""),
+            )
+        if options.scheduler:
+            await _drop_lease(client, Scheduler.lease_name)
+            await run(Scheduler(), "scheduler", election=ELECTION)
+        if options.nodes:
+            await run(Fleet(), FLEET, address=HOST)
             await _ensure_nodes(client, options.nodes)
-        except (ApiError, ClientError) as error:
-            advice = "if the host is busy, run fewer tests in parallel"
-            raise OSError(f"could not create the simulated nodes: {error}; {advice}") from error
+    except ApiError as error:
+        raise OSError(f"the API server rejected a request of the controllers: {error}") from error
+    except ClientError as error:
+        advice = "if the host is busy, run fewer tests in parallel"
+        raise OSError(f"the API server did not respond: {error}; {advice}") from error
 
 
 async def _ensure_nodes(client: Client, count: int) -> None:

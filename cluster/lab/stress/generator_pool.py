@@ -114,7 +114,8 @@ class _Connection:
                     raise Aborted(str(error)) from None
                 await asyncio.sleep(POLL_MAX_S)
         if (report := response["report"]) is None:
-            raise Aborted("it has restarted or stopped, possibly because the command was silent")
+            cause = "possibly because it received no request from this command in time"
+            raise Aborted(f"it has restarted or stopped, {cause}")
         self.heard_s = time.monotonic()
         offset_s = response["clock_s"] - (sent_s + self.heard_s) / 2
         self._samples.append(_ClockSample(self.heard_s - sent_s, offset_s))

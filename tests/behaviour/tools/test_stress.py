@@ -267,7 +267,7 @@ def test_generators_with_different_clocks_share_a_load_and_every_request_counts_
 
 @pytest.mark.parametrize(
     ("fate", "reason"),
-    [("lost", "does not respond"), ("restarted", "restarted"), ("abandoned", "command was silent")],
+    [("lost", "does not respond"), ("restarted", "restarted"), ("abandoned", "no request from")],
 )
 def test_a_run_that_loses_a_generator_is_undecided(
     runs: Runs, hosts: list[Host], monkeypatch: pytest.MonkeyPatch, fate: str, reason: str

@@ -14,11 +14,15 @@ from cluster.kubelet.simulated.nodes import Model
 from cluster.machinery import meta
 from cluster.machinery.status import ApiError
 
+NO_RESPONSE = UnknownOutcome("no response")
+TIMEOUT = ApiError({"code": 504, "reason": "Timeout", "message": "the outcome is not known"})
+
 
 class LossyClient:
     """Loses the first `losses` requests for each node, or only their responses."""
 
-    def __init__(self, losses: int, *, executes: bool) -> None:
+    def __init__(self, losses: int, *, executes: bool, error: Exception = NO_RESPONSE) -> None:
+        self.error = error
         self.losses = losses
         self.executes = executes
         self.attempts: Counter[str] = Counter()
@@ -33,7 +37,7 @@ class LossyClient:
         if self.attempts[name] <= self.losses:
             if self.executes:
                 self.nodes.add(name)
-            raise UnknownOutcome("no response")
+            raise self.error
         if name in self.nodes:
             raise ApiError({"code": 409, "reason": "AlreadyExists", "message": f"{name} exists"})
         self.nodes.add(name)
@@ -44,8 +48,9 @@ def register(client: Any) -> list[str]:
 
 
 @pytest.mark.parametrize("executes", [False, True])
-def test_nodes_are_created_although_requests_or_responses_are_lost(executes: bool) -> None:
-    client = LossyClient(2, executes=executes)
+@pytest.mark.parametrize("error", [NO_RESPONSE, TIMEOUT])
+def test_nodes_are_created_although_requests_time_out(executes: bool, error: Exception) -> None:
+    client = LossyClient(2, executes=executes, error=error)
     assert register(client) == ["sim-0", "sim-1"]
     assert client.nodes == {"sim-0", "sim-1"}
     assert client.attempts == {"sim-0": 3, "sim-1": 3}
