@@ -18,6 +18,7 @@ STAGES = ("conformance", "e2e", "e2e-network", "e2e-host")
 TABLE = "upstream-tests.csv"
 _TEST_PREFIX = "[It] "  # The report also has the suite's setup and cleanup.
 _REASON_PREFIX = "skipped - "
+_REASON_CHARS_MAX = 200  # One test's reason contains the whole API discovery document.
 
 
 @dataclass(frozen=True)
@@ -93,7 +94,10 @@ def _read_outcome(case: ElementTree.Element) -> Outcome | None:
     # A test that skips itself gives a reason. One that a filter excludes does not.
     if not message.startswith(_REASON_PREFIX):
         return None
-    return Outcome(test, NOT_RUN, message.removeprefix(_REASON_PREFIX))
+    reason = message.removeprefix(_REASON_PREFIX)
+    if len(reason) > _REASON_CHARS_MAX:
+        reason = f"{reason[:_REASON_CHARS_MAX]}..."
+    return Outcome(test, NOT_RUN, reason)
 
 
 def summarize(report: Report) -> list[str]:

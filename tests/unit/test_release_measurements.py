@@ -150,6 +150,13 @@ def test_the_results_of_upstream_tests_from_several_hosts_are_merged(runner: Run
         publishing.record(runner, UPSTREAM)
 
 
+def test_a_long_reason_for_not_running_a_test_is_shortened(runner: Runner) -> None:
+    report = JUNIT.replace("needs v2", "x" * 10_000)
+    (runner.directory / "e2e" / "junit_01.xml").write_text(report)
+    outcomes = upstream_results.read(runner.directory, "e2e").outcomes
+    assert [each.reason for each in outcomes if each.result == NOT_RUN] == ["x" * 200 + "..."]
+
+
 @pytest.mark.parametrize("text", [None, JUNIT[:100], "<testsuites/>"])
 def test_nothing_is_published_without_a_report_of_each_suite(
     runner: Runner, text: str | None
