@@ -56,11 +56,12 @@ async def start(
         if options.nodes:
             await run(Fleet(), FLEET, address=HOST)
             await _ensure_nodes(client, options.nodes)
-    except ApiError as error:
-        raise OSError(f"the API server rejected a request of the controllers: {error}") from error
-    except ClientError as error:
-        advice = "if the host is busy, run fewer tests in parallel"
-        raise OSError(f"the API server did not respond: {error}; {advice}") from error
+    except (ApiError, ClientError) as error:
+        if isinstance(error, ApiError) and error.code < 500 and error.code != 429:
+            advice = "check the API server's admission flags"
+        else:
+            advice = "if the host is busy, run fewer tests in parallel"
+        raise OSError(f"failed to start the optional components: {error}; {advice}") from error
 
 
 async def _ensure_nodes(client: Client, count: int) -> None:
@@ -84,4 +85,4 @@ async def _drop_lease(client: Client, name: str) -> None:
 
 
 def _is_ready(node: meta.Object) -> bool:
-    return (meta.condition(node, "Ready") or {}).get("status") == "True"
+    return meta.condition_is(node, "Ready")
