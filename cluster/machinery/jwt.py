@@ -46,6 +46,12 @@ def suited(key: object) -> tuple[str, ...]:
     return (_OF_CURVES[key.curve.name],)
 
 
+def _to_pyjwk(key: Any, algorithm: str) -> PyJWK:
+    """Wrap a key for one algorithm. PyJWT 2.16 deprecates passing a key directly."""
+    jwk = _JWS.get_algorithm_by_name(algorithm).to_jwk(key, as_dict=True)
+    return PyJWK(jwk, algorithm)
+
+
 @dataclass(frozen=True)
 class VerifyingKey:
     """A public key with its key ID."""
@@ -63,8 +69,13 @@ class SigningKey:
     """A private key, read from PEM. An unsupported key type raises ValueError."""
 
     def __init__(self, pem: bytes) -> None:
-        self._key: Any = serialization.load_pem_private_key(pem, None)
-        self.public = verifying_key(self._key.public_key())
+        private_key = serialization.load_pem_private_key(pem, None)
+        self.public = verifying_key(private_key.public_key())
+        try:
+            self._key = _to_pyjwk(private_key, self.public.algorithm)
+        except PyJWTError as error:  # For example, an RSA key with more than two primes.
+            advice = "use a different RSA or ECDSA key"
+            raise ValueError(f"cannot sign tokens with this key: {error}; {advice}") from error
 
     def sign(self, claims: Mapping[str, Any]) -> str:
         """Return a signed token. As in Kubernetes, its header has no `typ`."""
@@ -126,11 +137,15 @@ def verify(
     """
     header, claims = _parse(token)
     key_id = header.get("kid")
+    algorithm = header.get("alg", "")
     for key in keys:
         if key_id and key.key_id and key_id != key.key_id:
             continue
+        # Check `suited` first: `alg` may be a list, and looking it up in a set raises TypeError.
+        if algorithm not in suited(key.key) or algorithm not in algorithms:
+            continue
         try:
-            _JWS.decode(token, key.key, [each for each in suited(key.key) if each in algorithms])
+            _JWS.decode(token, _to_pyjwk(key.key, algorithm), [algorithm])
         except PyJWTError:
             continue
         return claims

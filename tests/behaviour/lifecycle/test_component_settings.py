@@ -74,6 +74,7 @@ def issuer(directory: Path) -> Iterator[tuple[str, Callable[[str], str]]]:
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         url = f"https://127.0.0.1:{server.server_port}"
         public = jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key(), as_dict=True)
+        private = jwt.PyJWK(jwt.algorithms.RSAAlgorithm.to_jwk(key, as_dict=True), "RS256")
         state_files.write_disposable_json(documents / "keys", {"keys": [public]})
         state_files.write_disposable_json(
             documents / "openid-configuration",
@@ -87,7 +88,7 @@ def issuer(directory: Path) -> Iterator[tuple[str, Callable[[str], str]]]:
         }
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            yield url, lambda audience: jwt.encode(claims | {"aud": audience}, key, "RS256")
+            yield url, lambda audience: jwt.encode(claims | {"aud": audience}, private, "RS256")
         finally:
             server.shutdown()
 

@@ -14,7 +14,8 @@ import pytest
 from api_fixture import RunningApi
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from jwt import PyJWS
+from jwt import PyJWK, PyJWS
+from jwt.algorithms import ECAlgorithm
 from jwt.utils import base64url_decode
 from patience import eventually
 
@@ -50,7 +51,8 @@ class Program:
 
     def sign(self, request: Any, context: Any) -> Any:
         claims = base64url_decode(request.claims)
-        token = PyJWS().encode(claims, self.keys[self.key_id], "ES384", {"kid": self.key_id})
+        key = PyJWK(ECAlgorithm.to_jwk(self.keys[self.key_id], as_dict=True), "ES384")
+        token = PyJWS().encode(claims, key, "ES384", {"kid": self.key_id})
         header, _, signature = token.split(".")
         return pb.SignJWTResponse(header=header, signature=signature)
 

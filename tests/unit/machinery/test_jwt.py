@@ -66,6 +66,20 @@ def test_the_token_does_not_choose_the_algorithm() -> None:
                 jwt.verify(f"{head}.{end}", [RSA.public])
 
 
+@pytest.mark.parametrize("algorithm", [None, 256, ["ES256"], {"ES256": 1}, "es256"])
+def test_a_malformed_algorithm_is_rejected(algorithm: object) -> None:
+    _, claims, signature = EC.sign(CLAIMS).split(".")
+    with pytest.raises(BadRequest):
+        jwt.verify(f"{encoded({'alg': algorithm})}.{claims}.{signature}", [EC.public])
+
+
+# Each key has a leading zero byte: in the secret (1), in x (379) or in y (43).
+@pytest.mark.parametrize("secret", [1, 379, 43])
+def test_a_key_with_leading_zero_bytes_signs_and_verifies(secret: int) -> None:
+    key = jwt.SigningKey(pem_of(ec.derive_private_key(secret, ec.SECP256R1())))
+    assert jwt.verify(key.sign(CLAIMS), [key.public]) == CLAIMS
+
+
 @pytest.mark.parametrize("curve", [ec.SECP384R1(), ec.SECP521R1()])
 def test_larger_curves_sign_and_verify(curve: ec.EllipticCurve) -> None:
     key = jwt.SigningKey(pem_of(ec.generate_private_key(curve)))
