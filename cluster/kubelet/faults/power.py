@@ -61,18 +61,24 @@ async def cut(node: Node, pods: Sequence[TargetPod], injection: Injection) -> Un
 async def freeze_node(node: Node, pods: Sequence[TargetPod], injection: Injection) -> Undo:
     """Begin a node's power cut. The pods only freeze, so that the kubelet reports no exits."""
     pods = [pod.whole() for pod in pods if pod.whole().running()]
-    power_loss.mark(node.data_dir)
-    await _freeze(node, pods, injection)
 
     def restart_pods() -> None:  # The kubelet was not killed after all.
-        power_loss.unmark(node.data_dir)
         for pod in pods:
             pod.runner.cut_power()()
+        power_loss.unmark(node.data_dir)
 
+    power_loss.mark(node.data_dir)
+    try:
+        await _freeze(node, pods, injection)
+    except BaseException:
+        restart_pods()
+        raise
     return restart_pods
 
 
 async def _freeze(node: Node, pods: Sequence[TargetPod], injection: Injection) -> None:
+    for pod in pods:
+        pod.runner.freeze()
     processes = await asyncio.gather(*map(_first_processes, pods))
 
     def freeze() -> None:

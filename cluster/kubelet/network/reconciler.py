@@ -18,6 +18,7 @@ from cluster.engine.sandboxes.pod_networks import PodNetworks, gateways, namespa
 from cluster.kubelet.network import node_network, policy_routing, used_ranges
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.overlay import CHECK_PERIOD_S
+from cluster.kubelet.runtimes import power_loss
 from cluster.netfilter import routing
 from cluster.netfilter.routing import TableRoute
 
@@ -99,7 +100,9 @@ class NetworkReconciler:
         return self._pods() if self._pods is not None else {}
 
     def _with_namespaces(self, pods: Pods) -> Pods:
-        return {uid: pods[uid] for uid in pods if namespace_path(self._data_dir, uid)}
+        """Select the pods with a namespace that no power cut is about to replace."""
+        powered = [uid for uid in pods if not power_loss.is_marked(self._data_dir, uid)]
+        return {uid: pods[uid] for uid in powered if namespace_path(self._data_dir, uid)}
 
     async def _restore_pods(self, pods: Pods, routes: Sequence[TableRoute]) -> list[NetworkFinding]:
         networks = PodNetworks(self._data_dir, gateways(self._node.pod_cidr), node_network.mtu())
@@ -112,6 +115,9 @@ class NetworkReconciler:
             try:
                 if not networks.should_have_link(uid):
                     continue
+                # A power cut may have begun since the pods were listed.
+                if power_loss.is_marked(self._data_dir, uid):
+                    continue  # With a new link, the old namespace would send FINs to its peers.
                 if self._current_pods().get(uid) != addresses:
                     continue  # The pod has stopped, and another pod may have its addresses.
                 await networks.reconnect(uid, addresses)

@@ -74,6 +74,7 @@ class PodRunner:
         self._failures: dict[str, StartFailure] = {}
         self._holds: list[Sequence[str]] = []
         self._has_lost_power = power_loss.is_marked(node.data_dir, self.uid)
+        self._is_frozen = False
         self._backoffs: dict[str, Backoff] = {}
         self._probers: dict[str, ContainerProber] = {}
         self.probe_results = ProbeResults()
@@ -206,8 +207,13 @@ class PodRunner:
             prober.suspend()
         return resume
 
+    def freeze(self) -> None:
+        """Postpone new starts and kills until `cut_power` is called, unless the pod terminates."""
+        self._is_frozen = True
+
     def cut_power(self) -> Callable[[], None]:
         """Like `hold`, for all containers of a pod that `power_loss` has marked."""
+        self._is_frozen = False
         self._has_lost_power = power_loss.is_marked(self._node.data_dir, self.uid)
         return self.hold([each["name"] for each in pod_worker.all_containers(self.pod)])
 
@@ -313,6 +319,9 @@ class PodRunner:
         await self._resize()
         self._kill_held()
         pod, decision = self._decide()
+        is_terminating = self.is_ending or self._is_going
+        if self._is_frozen and decision.actions and not is_terminating:
+            return None  # A start or a kill would stop containers that may still be connected.
         if decision.starts_containers and power_loss.is_marked(self._node.data_dir, self.uid):
             return await self._restore_power(pod)
         if await self._must_initialize_again(pod, decision):

@@ -8,7 +8,7 @@ import os
 import socket
 import subprocess
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from importlib import import_module
@@ -575,6 +575,27 @@ def test_faults_and_stopped_pods_are_not_repaired(on_a_host: Any, tmp_path: Path
         await networks.detach("uid")
         eventually(lambda: networks.link("uid") not in shell("ip link"))
         await reconciler.reconcile()
+        assert reconciler.findings == []
+
+    on_a_host(scenario)
+
+
+@pytest.mark.needs("pod-networks", "ipv6")
+def test_the_link_that_a_power_cut_removes_is_not_restored(
+    on_a_host: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new link would let the old namespace send its FINs, and block the next sandbox's link."""
+    read_routes = routing.routes
+
+    def cut_power_and_read_routes() -> Sequence[routing.TableRoute]:
+        power_loss.mark(str(tmp_path), "uid")
+        power_loss.remove_remains(str(tmp_path), "uid")
+        return read_routes()
+
+    async def scenario(reconciler: NetworkReconciler, networks: PodNetworks) -> None:
+        monkeypatch.setattr(routing, "routes", cut_power_and_read_routes)
+        await reconciler.reconcile()  # It lists the pods before the cut.
+        assert networks.link("uid") not in shell("ip link")
         assert reconciler.findings == []
 
     on_a_host(scenario)
