@@ -1,4 +1,4 @@
-"""Checks and records the conditions of a benchmark.
+"""Checks and records the conditions of a measurement.
 
 usage: host.py wait | host.py describe KUBECONFIG
 """
@@ -37,7 +37,7 @@ def wait_until_idle(sample_s: int = 5) -> None:
         time.sleep(sample_s)
         if (cores := (_busy_s() - before_s) / sample_s) <= BUSY_CORES_MAX:
             return
-    raise SystemExit(f"other programs use {cores:.1f} cores: stop them and repeat the benchmark")
+    raise SystemExit(f"other programs use {cores:.1f} cores: stop them and repeat the stage")
 
 
 async def _server_version(kubeconfig: str) -> str:

@@ -19,6 +19,7 @@ from release.benchmarks import BENCHMARKS, Benchmark
 from release.runner import Stage, Step
 
 ROOT = Path(__file__).parents[2]
+_HOST = ".venv/bin/python -P tests/release/host.py"
 _SOME_PASSED = r"\d+ passed(, \d+ \w+)*"
 _NONE_SKIPPED = r"\d+ passed(?!.*skipped)"
 _INSTALLERS = ("wheel", "git", "uv-tool")
@@ -88,6 +89,7 @@ def stages(inputs: Inputs) -> list[Stage]:
         "simulate controllers-planted --workers $(nproc)",
         "chaos planted --workers $(nproc)",
     )
+    leases = "scripts/chaos store leases"
     return [
         Stage("tests", [Step("scripts/check"), *_suite()], needs_root),
         Stage("seeds", _simulations(inputs.seeds, inputs.first_seed)),
@@ -107,6 +109,8 @@ def stages(inputs: Inputs) -> list[Stage]:
             needs_root,
         ),
         Stage("power-cuts", [_test(_POWER_CUTS, "RAYKUBE_POWER_CUTS=0..49 ")], needs_root),
+        # The default suite does not check how late leases expire, because that needs an idle host.
+        Stage("leases", [Step(f"{_HOST} wait; {leases}", '"violations": 0', leases)]),
         Stage("episodes", [_test(_EPISODES, "RAYKUBE_EPISODES=1000 ")], needs_root),
         Stage(
             "guests",
@@ -152,8 +156,7 @@ def _test_with_directory(path: str, variable: str, directory: str | None) -> Ste
 
 def _benchmark(benchmark: Benchmark, peer: str) -> Step:
     """Describe the host in each step, because a check may be resumed on another host."""
-    host = ".venv/bin/python -P tests/release/host.py"
-    command = f"{host} wait; {benchmark.command}; {host} describe KUBECONFIG"
+    command = f"{_HOST} wait; {benchmark.command}; {_HOST} describe KUBECONFIG"
     if benchmark.peer_mode:
         inner = quote(command.replace("KUBECONFIG", '"$PEER"'))
         command = f"scripts/with-peer {benchmark.peer_mode} bash -ec {inner}"
@@ -249,7 +252,7 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         suite("conformance", inputs.e2e, "--e2e", "446"),
         suite("node", inputs.node_tests, "--node-tests", "154"),
         # Many of these tests skip themselves, depending on the host.
-        # `upstream.sh` maps a RuntimeClass handler to runc, and one test assumes that it works.
+        # `upstream.sh` maps a RuntimeClass handler to runc, and one test assumes that runc works.
         suite("e2e", inputs.e2e, "--e2e", r"\d{3,}", _needs_program("runc")),
         suite("e2e-network", inputs.e2e, "--e2e", "6"),
         suite("e2e-host", inputs.e2e, "--e2e", "1"),

@@ -193,8 +193,11 @@ async def leader_cuts(folder: pathlib.Path, seed: str, cuts: int) -> Figure:
     return await _reads(folder, seed, "leader cut off", cuts, faults)
 
 
-async def leases(folder: pathlib.Path, seed: str, number: int) -> Figure:
-    """Kill and pause leaders. No lease may expire early, or more than TTL + 2 s late."""
+async def leases(folder: pathlib.Path, seed: str, number: int, *, timed: bool = True) -> Figure:
+    """Kill and pause leaders. Every lease must expire, and none early.
+
+    If `timed`, also report leases that expire over TTL + 2 s late. That check needs an idle host.
+    """
     over_s = max(10.0, number / LEASES_PER_S)
     scene = Scene(folder, seed)
     load = LeaseLoad(scene.store.endpoints, scene.randomness)
@@ -218,7 +221,7 @@ async def leases(folder: pathlib.Path, seed: str, number: int) -> Figure:
         "leases": len(load.lives),
         **scene.outcomes(),
         "after_ttl_s": distribution(load.late_s()),
-        "violations": [*load.check(), *found],
+        "violations": [*load.check(timed=timed), *found],
     }
 
 

@@ -19,6 +19,8 @@ from raftstore.client import StoreClient
 from raftstore.errors import LeaseNotFound, Unavailable, UnknownOutcome
 
 LATE_S = 2.0
+OVERDUE_S = 40.0
+"""The campaign stops waiting this long after the last renewal of any lease."""
 TTLS_S = (2, 3, 4)
 
 
@@ -71,9 +73,9 @@ class LeaseLoad:
 
     async def ended(self) -> None:
         """Wait until all leases have expired or are long overdue."""
-        last_s = max(life.perhaps_s + 2 * life.ttl_s + LATE_S for life in self.lives.values())
+        last_s = max(life.perhaps_s for life in self.lives.values())
         while any(not life.ended_s for life in self.lives.values()):
-            if time.monotonic() > last_s + LATE_S:
+            if time.monotonic() > last_s + OVERDUE_S:
                 return
             await asyncio.sleep(0.05)
 
@@ -121,9 +123,9 @@ class LeaseLoad:
 
     # ---- what was seen
 
-    def check(self) -> list[str]:
-        """Describe the leases that expired early, late or never."""
-        return [problem for life in self.lives.values() for problem in _judge(life)]
+    def check(self, *, timed: bool) -> list[str]:
+        """Describe the leases that expired early or never, and, if `timed`, late."""
+        return [problem for life in self.lives.values() for problem in _judge(life, timed)]
 
     def late_s(self) -> list[float]:
         """Return how long after its TTL each lease expired."""
@@ -131,13 +133,13 @@ class LeaseLoad:
         return [life.ended_s - life.perhaps_s - life.ttl_s for life in ended]
 
 
-def _judge(life: Life) -> list[str]:
+def _judge(life: Life, timed: bool) -> list[str]:
     if not life.ended_s:
-        return [f"never ended: {life}"]
+        return [f"never expired: {life}"]
     early_s = life.renewed_s + life.ttl_s - life.ended_s
     late_s = life.ended_s - life.perhaps_s - life.ttl_s
     if early_s > 0:
         return [f"{early_s:.3f} s early: {life}"]
-    if late_s > life.ttl_s + LATE_S:
+    if timed and late_s > life.ttl_s + LATE_S:
         return [f"{late_s:.3f} s late: {life}"]
     return []
