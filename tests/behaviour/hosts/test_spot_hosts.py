@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
-import sys
 
 import pytest
+from cloud_hosts import announce_preemption
+from packaging.version import Version
 from patience import eventually, timeout
 from profile_hosts import login, profile_hosts
 from ray_machines import NOTICED_IN_20_S, status
+
+from actors.hosts import ray_version
 
 pytestmark = [
     pytest.mark.cluster,
@@ -45,22 +48,19 @@ def test_a_preempted_host_is_drained_within_budgets_until_its_deadline() -> None
         def node_spec() -> dict[str, str]:
             return json.loads(user.kubectl("get", "node", "node-1", "-o=json"))["spec"]
 
-        def announce(deadline_s: int) -> None:
-            user.run(
-                *(sys.executable, "-m", "ray.scripts.scripts", "drain-node"),
-                f"--node-id={node_spec()['providerID'].removeprefix('ray://')}",
-                *("--reason=DRAIN_NODE_REASON_PREEMPTION", "--reason-message=test"),
-                f"--deadline-remaining-seconds={deadline_s}",
-            )
+        def restart_ray() -> None:
+            hosts.restart_ray(2)
+            eventually(lambda: not node_spec().get("unschedulable"), usual_s=120)
 
-        announce(3600)
+        announce_preemption(hosts, 2, 3600)
         eventually(lambda: node_spec().get("unschedulable"))
         assert on_spot_host() == ["bare", "free", "guarded"]  # No other node takes pods.
         user.kubectl("uncordon", "node-0")
         eventually(lambda: "FailedEviction" in user.kubectl("events"))
         eventually(lambda: on_spot_host() == ["bare", "guarded"])
-        announce(15)
+        if Version(ray_version.installed()) < Version("2.61"):
+            restart_ray()  # Ray 2.52 ignores the deadline of a second notice to the same raylet.
+            assert on_spot_host() == ["bare", "guarded"]
+        announce_preemption(hosts, 2, 15)
         eventually(lambda: not on_spot_host())
-
-        hosts.restart_ray(2)
-        eventually(lambda: not node_spec().get("unschedulable"), usual_s=120)
+        restart_ray()  # A host that returns must take pods again.
