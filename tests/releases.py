@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from pathlib import Path
 
 PROJECT = Path(__file__).parents[1]
@@ -22,3 +23,6 @@ def unpack(release: str, directory: Path) -> None:
     archive = subprocess.run(command, stdout=subprocess.PIPE, check=True)
     directory.mkdir()
     subprocess.run(["tar", "-xC", directory], input=archive.stdout, check=True)
+    if sys.version_info >= (3, 14):
+        # Releases before 0.3 import backports.zstd, which exists only for older versions of Python.
+        (directory / "backports.py").write_text("from compression import zstd\n")
