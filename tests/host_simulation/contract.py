@@ -58,7 +58,10 @@ async def a_reservation_holds_its_resources_until_its_release(hosts: Hosts) -> N
     group = await reserver.reserve({"CPU": 3})
     assert group is not None
     await wait_for_free_cpus(reserver, 1)
-    assert (await hosts.demand().available())[await reserver.host_id()]["CPU"] == 1
+    host_id = await reserver.host_id()
+    async with asyncio.timeout(120):  # Ray's head learns of a change later than the raylet.
+        while (await hosts.demand().available())[host_id]["CPU"] != 1:
+            await asyncio.sleep(0.05)
     assert await reserver.reserve({"CPU": 2}) is None
     assert [*await hosts.reserver(CLUSTER, "node-1").groups()] == [group]
     await reserver.release(group)

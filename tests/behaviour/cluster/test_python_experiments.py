@@ -76,6 +76,7 @@ def test_each_fault_lasts_as_long_as_its_block(kube: raykube.Cluster) -> None:
     assert "the table is locked" in Path(outer.run.report).read_text()
 
 
+@pytest.mark.needs("mounts")  # Without cgroups, only a pod with a mount namespace can be paused.
 def test_the_faults_of_blocks_are_saved_as_an_experiment_that_repeats_them(
     kube: raykube.Cluster,
 ) -> None:

@@ -61,11 +61,12 @@ def test_the_mirror_of_a_static_pod_is_recreated(cluster: Cluster) -> None:
     cluster.kubectl(*wait, timeout())
     first = cluster.get("pod", "web-node-1", "-n", "default")
     assert eventually(lambda: cluster.kubectl("logs", "web-node-1", "-n", "default")) == "static\n"
-    cluster.kubectl("delete", "pod", "web-node-1", "-n", "default", timeout())
+    # Before 1.36, kubectl can mistake a quickly recreated pod for the deleted pod, and time out.
+    cluster.kubectl("delete", "pod", "web-node-1", "-n", "default", "--wait=false")
 
     def is_back() -> bool:
-        found = json.loads(cluster.kubectl("get", "pods", "-n", "default", "-o", "json"))
-        return any(each["metadata"]["uid"] != first["metadata"]["uid"] for each in found["items"])
+        mirror = cluster.get("pod", "web-node-1", "-n", "default")
+        return mirror["metadata"]["uid"] != first["metadata"]["uid"]
 
     eventually(is_back)
     cluster.kubectl(*wait, timeout())
