@@ -21,7 +21,7 @@ jobs:
       - run: .github/debian scripts/release-check "$STAGE" --first-seed "${GITHUB_RUN_ID}000"
         env:
           STAGE: ${{ matrix.stage }}
-          PYTHON_VERSION: ${{ matrix.stage == 'newest' && '3.14' || '3.11' }}
+          PYTHON_VERSION: ${{ matrix.stage == 'oldest' && '3.11' || '' }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:

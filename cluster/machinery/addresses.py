@@ -47,7 +47,7 @@ def without_zeros(text: str) -> str:
 
 def is_mapped(address: Address) -> bool:
     """Return whether this is an IPv4-mapped IPv6 address, whose family is ambiguous."""
-    return address.version == 6 and address.ipv4_mapped is not None
+    return isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None
 
 
 def is_link_multicast(address: Address) -> bool:

@@ -19,6 +19,7 @@ def write_program(path: Path, script: str) -> None:
 def programs(tmp_path: Path, request: pytest.FixtureRequest) -> Path:
     (directory := tmp_path / "my programs").mkdir()
     shutil.copy(SCRIPT, directory)
+    shutil.copy(SCRIPT.parents[1] / ".python-version", tmp_path)
     for name in ("bash", "dirname", "mkdir", "ln"):
         (directory / name).symlink_to(shutil.which(name) or name)
     disguise = f"import ctypes, ssl, sys, venv; sys.version_info = {request.param}"
@@ -40,6 +41,21 @@ def test_another_python_of_the_host_is_used_unless_the_user_has_chosen(programs:
     refusal = find(programs, PYTHON="python3")
     assert (refusal.returncode, refusal.stdout) == (1, "")
     assert "3.11 to 3.14" in refusal.stderr
+
+
+def test_the_version_of_the_clone_is_preferred(programs: Path) -> None:
+    for name in ("python3.11", "python3.12", "python3.13"):
+        (programs / name).symlink_to(sys.executable)
+    (programs.parent / ".python-version").write_text("3.12\n")
+    assert find(programs).stdout == f"{programs}/python3.12\n"
+
+
+@pytest.mark.parametrize("chosen", ["", "python3.12"])
+def test_a_shim_is_replaced_by_its_interpreter(programs: Path, chosen: str) -> None:
+    (shims := programs / "shims").mkdir()
+    write_program(shims / "python3.12", f'exec "{sys.executable}" "$@"')
+    result = find(programs, PATH=f"{shims}:{programs}", PYTHON=chosen)
+    assert Path(result.stdout.strip()).samefile(sys.executable)
 
 
 def test_uv_provides_a_python_if_the_host_has_none(programs: Path) -> None:
