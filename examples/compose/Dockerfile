@@ -1,3 +1,3 @@
-FROM python:3.13-slim
+FROM python:3.15-slim
 COPY counter.py /
 CMD ["python3", "/counter.py"]

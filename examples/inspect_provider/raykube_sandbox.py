@@ -31,7 +31,7 @@ class RaykubeSandbox(SandboxEnvironment):
     @classmethod
     async def sample_init(cls, task_name, config, metadata):
         kube = await asyncio.to_thread(connect)
-        image = config or "python:3.13-slim"
+        image = config or "python:3.15-slim"
         pod = await kube.aio.run(image, ["sleep", "infinity"], lifetime_s=LIFETIME_S)
         return {"default": cls(pod)}
 

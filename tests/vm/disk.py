@@ -90,7 +90,7 @@ def _install_environment(architecture: str, directory: Path) -> None:
 def _install_node(directory: Path) -> None:
     """Unpack conda-forge's Node.js. Debian's has libuv 1.44, which cannot read cgroup v2."""
     with tempfile.TemporaryDirectory(dir=directory.parent) as downloads:
-        sources.install_conda_package("nodejs=22", directory, Path(downloads))
+        sources.install_conda_package("nodejs=26", directory, Path(downloads))
 
 
 def _install_debian(architecture: str, output: Path) -> None:

@@ -16,7 +16,7 @@ def _python(files: Layer) -> dict[str, Any]:
     return {"Entrypoint": [], "Cmd": ["python3"]}
 
 
-IMAGES = {"redis:7-alpine": server_images.IMAGES["redis:7-alpine"], "python:3.13-slim": _python}
+IMAGES = {"redis:7-alpine": server_images.IMAGES["redis:7-alpine"], "python:3.15-slim": _python}
 
 
 def build_all(directory: Path) -> list[Path]:

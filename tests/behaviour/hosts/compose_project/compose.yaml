@@ -13,14 +13,14 @@ services:
   writer:
     build:
       dockerfile_inline: |
-        FROM python:3.13-slim
+        FROM python:3.15-slim
         RUN mkdir /shared && echo seeded > /shared/from-image && chown -R app /shared
         USER app
     command: sh -c 'sleep 1; echo written > /shared/from-writer'
     volumes: ["shared:/shared"]
     networks: [back]
   verify:
-    image: python:3.13-slim
+    image: python:3.15-slim
     entrypoint: [python3, /project/verify.py]
     command: ["$$(LITERAL)", "$$$$"]
     user: app
@@ -42,7 +42,7 @@ services:
       my_store: {condition: service_healthy}
       writer: {condition: service_completed_successfully}
   page:
-    image: python:3.13-slim
+    image: python:3.15-slim
     command: python3 -m http.server 80 --directory /www
     ports: ["8080:80"]
     volumes: ["./site:/www:ro"]
