@@ -14,7 +14,7 @@ jobs:
         # The other stages need upstream's executables, or an idle host.
         stage: [tests, seeds, planted, profiles, oldest, newest, install, upgrades]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0  # Upgrade tests check out earlier releases.
           persist-credentials: false
@@ -22,7 +22,7 @@ jobs:
         env:
           STAGE: ${{ matrix.stage }}
           PYTHON_VERSION: ${{ matrix.stage == 'oldest' && '3.11' || '' }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: ${{ matrix.stage }}
