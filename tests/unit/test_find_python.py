@@ -43,17 +43,23 @@ def test_another_python_of_the_host_is_used_unless_the_user_has_chosen(programs:
     assert "3.11 to 3.14" in refusal.stderr
 
 
-def test_the_version_of_the_clone_is_preferred(programs: Path) -> None:
+@pytest.mark.parametrize(
+    ("content", "version"),
+    [("3.12\n", "3.12"), ("3.12", "3.12"), ("system\n", "3.13"), ("", "3.13")],
+)
+def test_the_version_of_the_clone_is_preferred(programs: Path, content: str, version: str) -> None:
     for name in ("python3.11", "python3.12", "python3.13"):
         (programs / name).symlink_to(sys.executable)
-    (programs.parent / ".python-version").write_text("3.12\n")
-    assert find(programs).stdout == f"{programs}/python3.12\n"
+    (programs.parent / ".python-version").write_text(content)
+    assert find(programs).stdout == f"{programs}/python{version}\n"
 
 
 @pytest.mark.parametrize("chosen", ["", "python3.12"])
 def test_a_shim_is_replaced_by_its_interpreter(programs: Path, chosen: str) -> None:
     (shims := programs / "shims").mkdir()
-    write_program(shims / "python3.12", f'exec "{sys.executable}" "$@"')
+    # Like pyenv's, this shim works in the clone only if the variable overrides .python-version.
+    write_program(programs / "pyenv", "echo 3.12.1")
+    write_program(shims / "python3.12", f'[ "$PYENV_VERSION" ] && exec "{sys.executable}" "$@"')
     result = find(programs, PATH=f"{shims}:{programs}", PYTHON=chosen)
     assert Path(result.stdout.strip()).samefile(sys.executable)
 
