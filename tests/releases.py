@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -15,6 +17,13 @@ RELEASES = {
     "0.4": "a3b9ab64",
 }
 LATEST = list(RELEASES)[-1]
+_WITHOUT_CONDA_SUPPORT = ("0.1", "0.1-update", "0.3")
+_ADD_SYSCALLS = """
+import os, signal, _syscalls
+os.memfd_create = _syscalls.memfd_create
+os.pidfd_open = lambda pid, flags=0: _syscalls.pidfd_open(pid)
+signal.pidfd_send_signal = _syscalls.pidfd_send_signal
+"""
 
 
 def unpack(release: str, directory: Path) -> None:
@@ -26,3 +35,8 @@ def unpack(release: str, directory: Path) -> None:
     if sys.version_info >= (3, 14):
         # Releases before 0.3 import backports.zstd, which exists only for older versions of Python.
         (directory / "backports.py").write_text("from compression import zstd\n")
+    if release in _WITHOUT_CONDA_SUPPORT and not hasattr(os, "pidfd_open"):
+        # These releases use system calls that Python from conda lacks.
+        shutil.copy(PROJECT / "actors/syscalls.py", directory / "_syscalls.py")
+        with (directory / "actors/__init__.py").open("a") as package:
+            package.write(_ADD_SYSCALLS)

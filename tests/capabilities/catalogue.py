@@ -150,6 +150,7 @@ CONDA_PACKAGES = {
 _AT_USUAL_PATHS = {
     "qemu-x86_64": Program("qemu-system-x86_64", ("qemu-system-x86",), is_movable=False),
     "qemu-aarch64": Program("qemu-system-aarch64", ("qemu-system-arm",), is_movable=False),
+    "python3.11": Program("/usr/bin/python3.11", ("python3.11",), is_movable=False),
     "cc": Program("cc", ("gcc", "libc6-dev"), is_movable=False),
     "cni-plugins": Program(
         "/usr/lib/cni/bridge", ("containernetworking-plugins",), is_movable=False
@@ -250,11 +251,6 @@ _FEATURES = {
         "clone the repository with its whole history",
         _succeeds('git -C "$PROJECT" cat-file -e 1390259'),
     ),
-    "old-releases": Feature(
-        "use Python 3.13 or older, which releases before 0.3 require",
-        lambda: sys.version_info < (3, 14),
-        ("git-history",),
-    ),
     "ray-jobs": Feature(
         "run scripts/setup dev,dashboard", lambda: bool(importlib.util.find_spec("aiohttp_cors"))
     ),
@@ -286,7 +282,7 @@ _GROUPS = {
     "userspace-proxy": ("pod-networks",),
     "iptables-proxy": ("pod-networks",),
     "cri": ("mounts", "cgroups", "containerd", "runc", "busybox"),
-    "guests": ("mounts", "mmdebstrap", "mkfs.ext4", "depmod", "busybox", "ssh", "uv"),
+    "guests": ("mounts", "mmdebstrap", "mkfs.ext4", "depmod", "busybox", "ssh", "uv", "python3.11"),
     "docker": ("cri", "dockerd"),
     "server-images": ("mounts", "postgres", "redis-server", "nginx", "gosu", "busybox"),
     "hosts": ("cluster", "pod-networks"),

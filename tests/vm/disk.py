@@ -30,6 +30,8 @@ _PACKAGES = """
 """
 _SELINUX_PACKAGES = ("selinux-policy-default", "policycoreutils")
 _TEST_TOOLS = ("pytest", "pytest-timeout", "pytest-xdist", "hypothesis")
+_COMPILER = "/usr/bin/python3.11"
+"""The host's Python that compiles bytecode for a guest, which ignores that of other versions."""
 _BUILD = Path(__file__).with_name("build.sh")
 _SETTINGS = PROJECT / "pyproject.toml"
 _LOCK = PROJECT / "requirements-dev.lock"
@@ -95,7 +97,7 @@ def _install_node(directory: Path) -> None:
 
 def _install_debian(architecture: str, output: Path) -> None:
     name = GO_ARCHITECTURES[architecture]  # Debian uses the same names.
-    build = shlex.join(["env", f"HOST_PYTHON={sys.executable}", "bash", str(_BUILD)])
+    build = shlex.join(["env", f"HOST_PYTHON={_COMPILER}", "bash", str(_BUILD)])
     packages = [*_PACKAGES.split(), f"linux-image-{name}"]
     if architecture == os.uname().machine:  # The guest's own programs compile the policy.
         packages += _SELINUX_PACKAGES
@@ -116,7 +118,7 @@ def write_checkout(disk: Path, extras: Path) -> None:
     tops = {
         path.partition("/")[0] for path in listing.split("\0") if os.path.lexists(PROJECT / path)
     }
-    _run(sys.executable, "-m", "compileall", "-q", "actors", "cluster", "raftstore", "raykube")
+    _run(_COMPILER, "-m", "compileall", "-q", "actors", "cluster", "raftstore", "raykube")
     with tempfile.TemporaryDirectory(dir=disk.parent) as copy:
         _run("cp", "-a", "--", *filter(None, tops), *PROJECT.glob("*.egg-info"), copy)
         _run("chmod", "-R", "a+rX", copy)

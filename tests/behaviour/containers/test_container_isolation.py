@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import releases
 from patience import comes_true, seconds
 
 from cluster.engine import records
@@ -33,7 +34,7 @@ from cluster.kubelet.runtimes.reap import power_off, reap
 
 pytestmark = pytest.mark.needs("mounts")
 PROJECT = Path(__file__).parents[3]
-RELEASE_WITHOUT_BUNDLES = "580ab481"
+RELEASE_WITHOUT_BUNDLES = "0.1-update"
 LOOP_CONTROL = os.makedev(10, 237)
 """A device that has no data, and on which an open has no effect."""
 OUTSIDE = "if [ -w proc/sys/kernel/core_pattern ]; then echo outside; else echo inside; fi"
@@ -263,16 +264,12 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.needs("old-releases")
 @pytest.mark.needs("git-history")
 def test_containers_of_a_release_without_bundles_keep_working(node: Node, tmp_path: Path) -> None:
-    packages = ("actors", "cluster")
-    archive = ["git", "-C", str(PROJECT), "archive", RELEASE_WITHOUT_BUNDLES, *packages]
-    exported = subprocess.run(archive, capture_output=True, check=False)
-    assert exported.returncode == 0, exported.stderr
-    subprocess.run(["tar", "-x"], input=exported.stdout, cwd=tmp_path, check=True)
+    source = tmp_path / "source"
+    releases.unpack(RELEASE_WITHOUT_BUNDLES, source)
     earlier = [sys.executable, "-c", EARLIER_KUBELET, str(node.folder), str(PROJECT)]
-    subprocess.run(earlier, cwd=tmp_path, check=True)
+    subprocess.run(earlier, cwd=source, check=True)
 
     async def test() -> None:
         assert [each.running for each in node.runtime.containers("pod")] == [True, True]

@@ -34,7 +34,7 @@ from cluster.machinery.status import ApiError
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timeout(600),
-    pytest.mark.needs("cluster", "pod-networks", "other-user", "old-releases", "busybox"),
+    pytest.mark.needs("cluster", "pod-networks", "other-user", "git-history", "busybox"),
 ]
 USER = 12322
 BEFORE_STORE_IDS = "0.3"
