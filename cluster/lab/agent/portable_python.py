@@ -5,6 +5,7 @@ The copy in DIRECTORY runs as `DIRECTORY/loader --library-path DIRECTORY/lib DIR
 
 from __future__ import annotations
 
+import ctypes
 import importlib
 import os
 import shutil
@@ -12,6 +13,17 @@ import sys
 from pathlib import Path
 
 _UNUSED = ("*-packages", "test", "config-*", "idlelib", "ensurepip", "lib2to3", "*.opt-?.pyc")
+
+
+class _Library(ctypes.Structure):
+    """The first fields of `struct dl_phdr_info`."""
+
+    _fields_ = (("address", ctypes.c_void_p), ("path", ctypes.c_char_p))
+
+
+_Callback = ctypes.CFUNCTYPE(
+    ctypes.c_int, ctypes.POINTER(_Library), ctypes.c_size_t, ctypes.c_void_p
+)
 
 
 def copy_to(directory: Path) -> None:
@@ -32,16 +44,21 @@ def copy_to(directory: Path) -> None:
             shutil.copy(library, directory / "loader")
         elif library.name.startswith("lib"):
             shutil.copy(library, directory / "lib")
-            # Programs refer to a library by the name of a link to it. On nested overlays, the
-            # kernel reports a path that has links itself.
-            for link in library.parent.glob(f"{library.name[:4]}*"):
-                if link.is_symlink() and link.resolve() == library.resolve():
-                    (directory / "lib" / link.name).symlink_to(library.name)
 
 
-def _loaded_libraries() -> set[Path]:
-    mappings = Path("/proc/self/maps").read_text("utf-8", "surrogateescape").splitlines()
-    return {Path(line.split(maxsplit=5)[-1]) for line in mappings if ".so" in line}
+def _loaded_libraries() -> list[Path]:
+    """Ask the dynamic loader for its libraries, under the names by which programs refer to them.
+
+    The paths in /proc/self/maps are unusable, because on nested overlays they lack the mount point.
+    """
+    paths: list[Path] = []
+
+    def record(library: ctypes._Pointer[_Library], _size: int, _data: int | None) -> int:
+        paths.append(Path(os.fsdecode(library.contents.path or b"")))
+        return 0
+
+    ctypes.CDLL(None).dl_iterate_phdr(_Callback(record), None)
+    return paths
 
 
 if __name__ == "__main__":
