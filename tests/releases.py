@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-import shutil
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -17,12 +17,12 @@ RELEASES = {
     "0.4": "a3b9ab64",
 }
 LATEST = list(RELEASES)[-1]
-_WITHOUT_CONDA_SUPPORT = ("0.1", "0.1-update", "0.3")
+_SYSCALL = re.compile(r"\b(os\.memfd_create|os\.pidfd_open|signal\.pidfd_send_signal)\(")
 _ADD_SYSCALLS = """
-import os, signal, _syscalls
-os.memfd_create = _syscalls.memfd_create
-os.pidfd_open = lambda pid, flags=0: _syscalls.pidfd_open(pid)
-signal.pidfd_send_signal = _syscalls.pidfd_send_signal
+import signal
+os.memfd_create = memfd_create
+os.pidfd_open = lambda pid, flags=0: pidfd_open(pid)
+signal.pidfd_send_signal = pidfd_send_signal
 """
 
 
@@ -35,8 +35,18 @@ def unpack(release: str, directory: Path) -> None:
     if sys.version_info >= (3, 14):
         # Releases before 0.3 import backports.zstd, which exists only for older versions of Python.
         (directory / "backports.py").write_text("from compression import zstd\n")
-    if release in _WITHOUT_CONDA_SUPPORT and not hasattr(os, "pidfd_open"):
-        # These releases use system calls that Python from conda lacks.
-        shutil.copy(PROJECT / "actors/syscalls.py", directory / "_syscalls.py")
-        with (directory / "actors/__init__.py").open("a") as package:
-            package.write(_ADD_SYSCALLS)
+    if not hasattr(os, "pidfd_open"):
+        _add_syscalls(directory)
+
+
+def _add_syscalls(directory: Path) -> None:
+    """Provide the system calls that releases before 0.4 use, and that Python from conda lacks."""
+    definitions = (PROJECT / "actors/syscalls.py").read_text() + _ADD_SYSCALLS
+    first_import = "from __future__ import annotations\n"
+    # Each module gets its own copy, because some are helpers that cannot import the release.
+    for path in directory.rglob("*.py"):
+        source = path.read_text()
+        if _SYSCALL.search(source):
+            assert first_import in source, path
+            addition = f"exec({definitions!r}, {{}})\n"
+            path.write_text(source.replace(first_import, first_import + addition, 1))
