@@ -150,7 +150,7 @@ CONDA_PACKAGES = {
 _AT_USUAL_PATHS = {
     "qemu-x86_64": Program("qemu-system-x86_64", ("qemu-system-x86",), is_movable=False),
     "qemu-aarch64": Program("qemu-system-aarch64", ("qemu-system-arm",), is_movable=False),
-    "python3.11": Program("/usr/bin/python3.11", ("python3.11",), is_movable=False),
+    "python3.11": Program("python3.11", ("python3.11",), is_movable=False),
     "cc": Program("cc", ("gcc", "libc6-dev"), is_movable=False),
     "cni-plugins": Program(
         "/usr/lib/cni/bridge", ("containernetworking-plugins",), is_movable=False

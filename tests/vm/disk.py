@@ -30,7 +30,7 @@ _PACKAGES = """
 """
 _SELINUX_PACKAGES = ("selinux-policy-default", "policycoreutils")
 _TEST_TOOLS = ("pytest", "pytest-timeout", "pytest-xdist", "hypothesis")
-_COMPILER = "/usr/bin/python3.11"
+_COMPILER = "python3.11"
 """The host's Python that compiles bytecode for a guest, which ignores that of other versions."""
 _BUILD = Path(__file__).with_name("build.sh")
 _SETTINGS = PROJECT / "pyproject.toml"

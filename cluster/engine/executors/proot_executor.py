@@ -115,5 +115,7 @@ def _python_command(host: str) -> list[str]:
         mapped = [os.fsdecode(line.split(maxsplit=5)[-1].strip()) for line in file]
     libraries = [host + path.removesuffix(" (deleted)") for path in mapped if ".so" in path]
     linker = next(path for path in libraries if os.path.basename(path).startswith("ld-"))
-    search_path = ":".join(dict.fromkeys(map(os.path.dirname, libraries)))
+    # On nested overlays, the kernel's paths lack the mount point, so libpython needs its own entry.
+    own_libraries = host + os.path.realpath(os.path.join(sys.base_prefix, "lib"))
+    search_path = ":".join(dict.fromkeys([*map(os.path.dirname, libraries), own_libraries]))
     return [linker, "--library-path", search_path, host + os.path.realpath(sys.executable)]

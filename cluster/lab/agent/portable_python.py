@@ -43,7 +43,15 @@ def copy_to(directory: Path) -> None:
         if library.name.startswith("ld-"):
             shutil.copy(library, directory / "loader")
         elif library.name.startswith("lib"):
-            shutil.copy(library, directory / "lib")
+            _copy_library(library, directory / "lib")
+
+
+def _copy_library(library: Path, directory: Path) -> None:
+    """Copy a library with all its names, of which the dynamic loader reports only the first."""
+    shutil.copy(library, directory)
+    for alias in library.parent.glob(f"{library.name[:4]}*"):
+        if not (directory / alias.name).exists() and alias.resolve() == library.resolve():
+            (directory / alias.name).symlink_to(library.name)
 
 
 def _loaded_libraries() -> list[Path]:
