@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import itertools
 import pathlib
-import subprocess
 import sys
 
 import pytest
+import releases
 from patience import comes_true, seconds
 
 from actors.seams import system_seams
@@ -20,8 +20,7 @@ from raftstore.errors import Unavailable, UnknownOutcome
 
 pytestmark = [pytest.mark.more, pytest.mark.needs("git-history")]
 
-BEFORE_PYSYNCOBJ, BEFORE_HASH_CHECKS = "580ab481", "ac3734fc"
-ROOT = pathlib.Path(__file__).parents[2]
+BEFORE_PYSYNCOBJ, BEFORE_HASH_CHECKS = "0.1-update", "0.2"
 
 
 class MixedStore(StoreProcesses):
@@ -29,11 +28,7 @@ class MixedStore(StoreProcesses):
         super().__init__(directory, snapshot_entries=40, keep_entries=5)
         self.upgraded: set[str] = set()
         self._old_source = directory / "old"
-        self._old_source.mkdir()
-        archive = ["git", "-C", ROOT, "archive", release, "actors", "raftstore"]
-        done = subprocess.run(archive, capture_output=True)
-        assert done.returncode == 0, done.stderr
-        subprocess.run(["tar", "-xC", self._old_source], input=done.stdout, check=True)
+        releases.unpack(release, self._old_source)
 
     def _command(self, name: str) -> list[str]:
         command = super()._command(name)
