@@ -152,13 +152,15 @@ def test_delayed_events_arrive_later_and_complete(api: RunningApi) -> None:
 def test_a_watcher_that_misses_events_must_relist(api: RunningApi) -> None:
     async def work(victim: Client, other: Client) -> None:
         version = (await victim.list(MAPS, "default"))["metadata"]["resourceVersion"]
-        async with watching(victim, version) as following:
-            event = asyncio.ensure_future(following())
+        async with watching(victim, version) as following, watching(other, version) as usual:
+            # A watch opens on its first read, and the fault affects only open watches.
+            await other.create(MAPS, a_map("seen"), "default")
+            assert [await following(), await usual()] == ["seen", "seen"]
             with fault(api, "SkipEvents"):
                 await other.create(MAPS, a_map("missed"), "default")
-                await other.delete(MAPS, "missed", "default")
+                assert await usual() == "missed"
             with pytest.raises(ApiError) as gone:
-                await event
+                await following()
             assert gone.value.code == 410
 
     play(api, work)
