@@ -153,9 +153,9 @@ def test_a_watcher_that_misses_events_must_relist(api: RunningApi) -> None:
     async def work(victim: Client, other: Client) -> None:
         version = (await victim.list(MAPS, "default"))["metadata"]["resourceVersion"]
         async with watching(victim, version) as following, watching(other, version) as usual:
-            # A watch opens on its first read, and the fault affects only open watches.
-            await other.create(MAPS, a_map("seen"), "default")
-            assert [await following(), await usual()] == ["seen", "seen"]
+            # A watch opens on its first read, which must not come after the fault.
+            await other.create(MAPS, a_map("first"), "default")
+            assert [await following(), await usual()] == ["first", "first"]
             with fault(api, "SkipEvents"):
                 await other.create(MAPS, a_map("missed"), "default")
                 assert await usual() == "missed"
