@@ -6,16 +6,19 @@ results of other hosts come from a record in the repository.
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import hashlib
 import json
 import os
 import re
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import IO
 
 from actors import state_files
 from actors.version import VERSION
@@ -178,21 +181,10 @@ class Runner:
         """Return the step's status and detail."""
         variables = {"CI": "true", "PYTHONPATH": "", "RELEASE_RESULTS": str(self.directory)}
         with log.open("w+b") as output:
-            process = subprocess.Popen(
-                ["bash", "-euo", "pipefail", "-c", step.command],
-                cwd=self.root,
-                env=os.environ | variables,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=subprocess.STDOUT,
-            )
-            try:
-                process.wait()
-            finally:
-                process.wait()  # Ctrl-C has reached the step too, which must remove its clusters.
+            exit_code = _run_command(step.command, self.root, os.environ | variables, output)
             output.seek(max(0, log.stat().st_size - _TAIL_BYTES))
             tail = output.read().decode(errors="replace")
-        status, detail = _judge(process.returncode, step.evidence, tail)
+        status, detail = _judge(exit_code, step.evidence, tail)
         if status == FAILED:
             detail += f": see {log.name}"
         return status, detail
@@ -208,6 +200,48 @@ class Runner:
             fcntl.flock(lock, fcntl.LOCK_EX)
             results = _read(path, stage.name) | {step.name: result}
             state_files.write_durable(path, _format({stage.name: results}).encode())
+
+
+def _run_command(command: str, directory: Path, environment: dict[str, str], log: IO[bytes]) -> int:
+    """Run a step's command, and return its exit code.
+
+    A stop signal interrupts the step. After the step has exited, this raises KeyboardInterrupt.
+    """
+    process: subprocess.Popen[bytes] | None = None
+    is_stopping = False
+
+    def interrupt(*_: object) -> None:
+        nonlocal is_stopping
+        is_stopping = True
+        if process is not None:
+            # Tests and benchmarks remove their clusters after SIGINT, but not after SIGTERM.
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGINT)
+
+    # The handlers come first, because a step must not inherit a background job's ignored SIGINT.
+    stop_signals = [signal.SIGINT, signal.SIGTERM]
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # `nohup` ignores SIGHUP.
+        stop_signals.append(signal.SIGHUP)
+    handlers = {number: signal.signal(number, interrupt) for number in stop_signals}
+    try:
+        process = subprocess.Popen(
+            ["bash", "-euo", "pipefail", "-c", command],
+            cwd=directory,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=subprocess.STDOUT,
+            process_group=0,
+        )
+        if is_stopping:  # The signal arrived while the step was starting.
+            interrupt()
+        exit_code = process.wait()
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+    if is_stopping:
+        raise KeyboardInterrupt
+    return exit_code
 
 
 def _judge(exit_code: int, evidence: str, output: str) -> tuple[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -163,6 +164,17 @@ def test_an_interrupted_repetition_is_not_run_and_resumes(tmp_path: Path) -> Non
     assert runner(tmp_path).result(stage).status == NOT_RUN
     assert resume(runner(tmp_path), stage) == PASSED
     assert (tmp_path / "runs").read_text() == "x"
+
+
+@pytest.mark.parametrize("name", ["INT", "TERM"])
+def test_a_stopped_check_waits_until_its_step_has_cleaned_up(tmp_path: Path, name: str) -> None:
+    # The step's child signals only the check, as `kill PID` would.
+    child = f"trap 'touch cleaned; exit' INT; kill -{name} {os.getpid()}; while :; do sleep 1; done"
+    stage = Stage("some", [Step(f"bash -c {shlex.quote(child)}; true")])
+    with pytest.raises(KeyboardInterrupt):
+        resume(runner(tmp_path), stage)
+    assert (tmp_path / "cleaned").exists()
+    assert runner(tmp_path).result(stage).status == NOT_RUN
 
 
 @pytest.mark.parametrize(
