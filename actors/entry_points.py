@@ -20,6 +20,7 @@ MOVED = {
 
 CALLED = (
     "actors.hosts.ray_autoscaling:is_enabled_on_head",
+    "actors.hosts.ray_hosts:RayHosts",
     "actors.ports:reserve",
     "cluster.apiserver.server:ApiServer",
     "cluster.cloud.manager:CloudControllerManager",
@@ -86,6 +87,8 @@ FIXED = (
     "actors.hosts.ray_worker",
     "actors.hosts.ray_zygote",
     # Older processes and scripts start these as programs.
+    "actors.hosts.child:main",
+    "cluster.engine.images.editing.layer_process:main",
     "cluster.envtest",
     "cluster.kubelet.images.unpacker:main",
     "cluster.kubelet.runtimes.helpers.enter:main",
