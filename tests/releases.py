@@ -8,6 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from actors.version import VERSION
+
 PROJECT = Path(__file__).parents[1]
 RELEASES = {
     "0.1": "1390259",
@@ -16,7 +18,8 @@ RELEASES = {
     "0.3": "cbf0b376",
     "0.4": "a3b9ab64",
 }
-LATEST = list(RELEASES)[-1]
+PREVIOUS = [name for name in RELEASES if f"{name}.0" != VERSION][-1]
+"""The last release before this version. There is no upgrade from a release to itself."""
 _SYSCALL = re.compile(r"\b(os\.memfd_create|os\.pidfd_open|signal\.pidfd_send_signal)\(")
 _ADD_SYSCALLS = """
 import signal

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import click
-from releases import LATEST, RELEASES
+from releases import PREVIOUS, RELEASES
 
 from cluster.cli.options import OUTPUT
 from cluster.cli.tables import lines
@@ -116,9 +116,9 @@ def _git(*words: str) -> str:
 def _create_runner(results: Path) -> Runner:
     commit = _git("rev-parse", "HEAD")
     try:
-        earlier_commits = _git("rev-list", "--topo-order", f"{RELEASES[LATEST]}..HEAD").split()
+        earlier_commits = _git("rev-list", "--topo-order", f"{RELEASES[PREVIOUS]}..HEAD").split()
     except subprocess.CalledProcessError:
-        text = f"the clone lacks release {LATEST}: run `git fetch --unshallow`"
+        text = f"the clone lacks release {PREVIOUS}: run `git fetch --unshallow`"
         raise click.ClickException(text) from None
     kernel = ".".join(platform.release().split(".")[:2])
     host = f"{len(os.sched_getaffinity(0))} cores, {platform.machine()}, Linux {kernel}"

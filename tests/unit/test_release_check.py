@@ -247,7 +247,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         ]
 
     monkeypatch.setattr(command_line, "ROOT", project)
-    monkeypatch.setattr(command_line, "RELEASES", {command_line.LATEST: release.strip()})
+    monkeypatch.setattr(command_line, "RELEASES", {command_line.PREVIOUS: release.strip()})
     monkeypatch.setattr(command_line, "stages", small_stages)
     return lambda *words: CliRunner().invoke(main, [f"--results={tmp_path}/results", *words])
 

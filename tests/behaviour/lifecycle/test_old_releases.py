@@ -21,7 +21,7 @@ from other_user import PROJECT
 from patience import eventually, seconds, timeout
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine, only_ray, ready_nodes
-from releases import LATEST, RELEASES, unpack
+from releases import PREVIOUS, RELEASES, unpack
 from stateful_cluster import StatefulCluster, temporary
 
 from actors import control, state_files
@@ -89,9 +89,9 @@ def start_image_pod(cluster: StatefulCluster, name: str) -> None:
 @pytest.mark.parametrize(
     ("release", "user"),
     [
-        (LATEST, None),
+        (PREVIOUS, None),
         ("0.2", None),
-        pytest.param(LATEST, USER, marks=pytest.mark.more),
+        pytest.param(PREVIOUS, USER, marks=pytest.mark.more),
         pytest.param("0.2", USER, marks=pytest.mark.more),
         pytest.param(BEFORE_STORE_IDS, None, marks=pytest.mark.more),
     ],
@@ -142,7 +142,7 @@ def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(
 @pytest.mark.more
 @pytest.mark.parametrize(
     ("release", "user"),
-    [*((each, None) for each in RELEASES), ("0.2", USER), (LATEST, USER)],
+    [*((each, None) for each in RELEASES), ("0.2", USER), (PREVIOUS, USER)],
 )
 def test_directories_and_backups_open_whole(release: str, user: int | None) -> None:
     with temporary(user) as cluster:
@@ -205,8 +205,8 @@ class UpgradedHead(Machine):
         pytest.param(BEFORE_STORE_IDS, "root", True, "--nodes=auto", marks=pytest.mark.more),
         pytest.param(BEFORE_STORE_IDS, "user", False, "--nodes=2", marks=pytest.mark.more),
         pytest.param("0.2", "root", False, "--nodes=2", marks=pytest.mark.more),
-        pytest.param(LATEST, "root", False, "--nodes=2", marks=pytest.mark.more),
-        pytest.param(LATEST, "user", False, "--nodes=2", marks=pytest.mark.more),
+        pytest.param(PREVIOUS, "root", False, "--nodes=2", marks=pytest.mark.more),
+        pytest.param(PREVIOUS, "user", False, "--nodes=2", marks=pytest.mark.more),
     ],
 )
 def test_an_upgrade_on_several_hosts_restarts_each_component_once_and_no_pod(
@@ -230,7 +230,7 @@ def test_an_upgrade_on_several_hosts_restarts_each_component_once_and_no_pod(
             head.run(*head.command("image", "load", str(archive)), number=number)
         head.start_servers("before")
         head.assert_pods_connect(2)
-        assert bool(spec_file.read(directory).store_ids) == (release == LATEST)
+        assert bool(spec_file.read(directory).store_ids) == (release == PREVIOUS)
         install(installation)
         head.raykube("upgrade", f"--wait={seconds(150):.0f}s")
         components = control.call(str(directory), messages.GetStates())
