@@ -6,7 +6,6 @@ Needs h2load and `pip install h2`. Run: PYTHONPATH=tests python tests/bench/benc
 from __future__ import annotations
 
 import asyncio
-import os
 import pathlib
 import statistics
 import subprocess
@@ -19,6 +18,7 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import DataReceived, StreamEnded
 from patience import eventually
+from whole import cpu_s
 
 from campaigns.store.processes import StoreProcesses, free_addresses
 from raftstore.gateway import protocol_pb2 as pb
@@ -90,11 +90,6 @@ async def framing_us(serve: Any, reads: list[bytes]) -> float:
     start_s = time.process_time()
     serve(reads)
     return (time.process_time() - start_s) / CALLS * 1e6
-
-
-def cpu_s(pid: int) -> float:
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def gateway_us(pid: int, address: str, method: str, body: pathlib.Path) -> float:

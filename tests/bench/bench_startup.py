@@ -21,6 +21,7 @@ from pathlib import Path
 
 from figures import tell
 
+from actors import process_files
 from actors.hosts import ray_head
 
 SETTLE_S = 8.0
@@ -40,8 +41,11 @@ def _read(pid: int, name: str) -> str:
 
 def _cpu_s(pid: int) -> float:
     """Return the CPU time of a process, including its children that have exited."""
-    fields = _read(pid, "stat").rpartition(")")[2].split()
-    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+    try:
+        stat = process_files.stat(pid)
+    except (FileNotFoundError, ProcessLookupError):
+        return 0.0
+    return (stat.cpu_ticks + stat.reaped_cpu_ticks) / os.sysconf("SC_CLK_TCK")
 
 
 def _proportional_mb(pid: int) -> float:

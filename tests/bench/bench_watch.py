@@ -12,7 +12,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import os
 import pathlib
 import ssl
 import tempfile
@@ -26,6 +25,7 @@ from figures import tell
 from http1 import Http1
 from pods import NAMESPACE, PODS, Requests, pod
 from watchers import Reader, compile_reader, watching
+from whole import cpu_s
 
 from actors.seams import system_seams
 from campaigns.servers.processes import ServerProcesses
@@ -150,8 +150,7 @@ class Bench:
 
     def _cpu_s(self) -> float:
         """Return the API server's CPU time so far."""
-        fields = pathlib.Path(f"/proc/{self._servers.pid('a0')}/stat").read_text().split()
-        return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+        return cpu_s(self._servers.pid("a0"))
 
 
 def main() -> None:

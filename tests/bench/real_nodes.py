@@ -6,12 +6,11 @@ import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 from etcd import resident_bytes
 from figures import tell
-from whole import TICKS_PER_S, Whole
+from whole import Whole, cpu_s
 
 from actors import discovery
 from cluster.client import Client
@@ -127,15 +126,11 @@ class Kubelet:
         (self._pid,) = [entry["pid"] for entry in entries if entry["kind"] == "node"]
 
     async def measure(self, runtime: str, pods: int, seconds: float) -> None:
-        before_s, start_s = self._cpu_s(), time.perf_counter()
+        before_s, start_s = cpu_s(self._pid), time.perf_counter()
         await asyncio.sleep(seconds)
-        share = (self._cpu_s() - before_s) / (time.perf_counter() - start_s)
+        share = (cpu_s(self._pid) - before_s) / (time.perf_counter() - start_s)
         memory_mb = round(resident_bytes(self._pid) / 1e6, 1)
         tell(f"{runtime}: kubelet with {pods} pods", "CPUs", share, None, memory_mb=memory_mb)
-
-    def _cpu_s(self) -> float:
-        fields = Path(f"/proc/{self._pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
 def shapes(counts: Sequence[int]) -> list[tuple[int, int]]:

@@ -19,7 +19,7 @@ from typing import Any
 
 from figures import tell
 
-from actors import discovery
+from actors import discovery, process_files
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.kubelet.stats import node_usage
@@ -45,8 +45,7 @@ class Usage:
 
 def cpu_s(pid: int) -> float:
     """Return a process's CPU time since it started."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
+    return process_files.stat(pid).cpu_ticks / TICKS_PER_S
 
 
 def host_cpu_s() -> float:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from patience import eventually, seconds
 
+from actors import process_files
 from cluster import nfs
 
 
@@ -21,8 +22,8 @@ def test_a_command_that_hangs_is_killed_with_its_children(tmp_path: Path) -> Non
 
 def _runs(pid: int) -> bool:
     try:
-        return "Z" not in Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except FileNotFoundError:
+        return not process_files.stat(pid).is_zombie
+    except (FileNotFoundError, ProcessLookupError):
         return False
 
 

@@ -24,6 +24,7 @@ from cluster_commands import RAYKUBE, ROOT, Cluster
 from patience import eventually, seconds, timeout
 from random_cases import first_seed
 
+from actors import process_files
 from cluster.client import Client
 from cluster.lab.chaos import execution, runner
 from cluster.lab.chaos.faults import actions, actor_actions, evidence, pod_actions
@@ -370,11 +371,6 @@ def test_no_experiment_with_a_mistake_passes(
     assert [result["reasons"] for result in perform(shop, valid)] == [[]]
 
 
-def process_state(pid: int) -> str:
-    stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8")
-    return stat.rpartition(")")[2].split()[0]
-
-
 @pytest.mark.parametrize(
     "number",
     [signal.SIGKILL, *(pytest.param(n, marks=pytest.mark.more) for n in (signal.SIGINT, 0))],
@@ -401,7 +397,9 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     command = [*RAYKUBE, "chaos", "run", written(tmp_path, content)]
     with subprocess.Popen(command, env=environment) as running:
         try:
-            eventually(lambda: process_state(before[standby]["pid"]) == "T", "it is paused")
+            eventually(
+                lambda: process_files.stat(before[standby]["pid"]).state == "T", "it is paused"
+            )
             assert "chaos" in shop.out("get", "namespaces")
             running.send_signal(number)
             if number == signal.SIGKILL:

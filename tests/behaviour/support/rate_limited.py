@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from actors.tasks import Tasks
+from cluster.machinery.meta import Object
 from raykube.client import ApiError, Client, ClientConfig, Informer, custom_resource, system_seams
 
-Object = dict[str, Any]
 SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
 DEFINITION = {
     "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from pathlib import Path
 
+from actors import process_files
 from cluster.engine.system import linux
 from cluster.kubelet.network import node_network
 from cluster.machinery import ip_families
@@ -61,7 +62,7 @@ def _processes(marker: bytes) -> Iterator[Process]:
 
 def _is_helper(pid: str) -> bool:
     """Return whether the process is a child of a running kubelet."""
-    parent = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[1]
+    parent = process_files.stat(pid).parent
     return KUBELET in Path(f"/proc/{parent}/cmdline").read_bytes()
 
 

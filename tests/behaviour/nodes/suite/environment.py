@@ -7,7 +7,7 @@ from typing import Any
 from suite.printed import Check, Facts, Group, configmap, secret
 from suite.runtimes import SAYING
 
-Object = dict[str, Any]
+from cluster.machinery.meta import Object
 
 DATA = {"data-1": "value-1", "data-2": "value-2"}
 LIMITED = {"resources": {"requests": {"cpu": "250m", "memory": "32Mi"},

@@ -6,7 +6,7 @@ from typing import Any
 
 from suite.printed import ROOT, Check, Group
 
-Object = dict[str, Any]
+from cluster.machinery.meta import Object
 
 # The host's files may lack `ip`, and busybox lacks Python. 0x89A0 is SIOCBRADDBR.
 _ADD_LINK = """if command -v ip; then ip link add dummy-rk type dummy

@@ -15,9 +15,8 @@ from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.controllers.manager import ControllerManager
 from cluster.machinery import jwt
+from cluster.machinery.meta import Object
 from cluster.scheduler.scheduler import Scheduler
-
-Object = dict[str, Any]
 
 
 class Plane(api_fixture.RunningApi):  # type: ignore[misc]

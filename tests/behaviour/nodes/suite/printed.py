@@ -14,7 +14,8 @@ import pytest
 from suite.rows import Shown
 from suite.runtimes import Node
 
-Object = dict[str, Any]
+from cluster.machinery.meta import Object
+
 ROOT = "$RAYKUBE_MOUNTS"
 
 

@@ -9,7 +9,7 @@ from suite.environment import DATA, LIMITED, allocatable
 from suite.printed import ROOT, Check, Facts, Group, configmap, mounted, secret
 from suite.runtimes import Node
 
-Object = dict[str, Any]
+from cluster.machinery.meta import Object
 
 MODE = f"stat -L -c %a {ROOT}"
 BINARY = {"binaryData": {"dump.bin": "3q3+7w=="}}
