@@ -28,8 +28,6 @@ MANAGER = ("kill", "pause", "pause_midway", "kill_midway", "cut_off", "cut_off",
 SERVER = ("kill", "pause", "store_cut", "store_lag", "store_loss", "reset", "answers_lost")
 NODE = ("kill", "power_off", "cut_off", "unready")
 SCHEDULER = ("kill", "pause", "cut_off")
-SUSPEND = ("suspend", "suspend_midway")
-CLOCK = (*SUSPEND, "clock_ahead", "clock_behind")
 STEPS_S = (5.0, 180.0, 7200.0)
 
 
@@ -57,21 +55,6 @@ def plan(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
         kind, target = randomness.choice(kinds), randomness.choice(targets)
         faults.append(Fault(at_s, kind, target, lasts_s))
         at_s += randomness.expovariate(1 / pace_s)
-    return faults
-
-
-def plan_clock_faults(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
-    """Generate suspends and clock steps on random hosts, from now on."""
-    hosts = [*world.servers, *world.managers, *world.schedulers, *world.nodes]
-    faults = []
-    at_s = world.loop.time()
-    while at_s < until_s:
-        lasts_s = min(randomness.uniform(1.0, 20.0), until_s - at_s)
-        host = randomness.choice(hosts)
-        # A simulated container starts and exits at a date, so a step would change its behaviour.
-        kind = randomness.choice(SUSPEND if host in world.nodes else CLOCK)
-        faults.append(Fault(at_s, kind, host, lasts_s))
-        at_s += randomness.expovariate(1 / 3.0)
     return faults
 
 

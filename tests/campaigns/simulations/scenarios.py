@@ -13,11 +13,12 @@ from dataclasses import dataclass
 from typing import Any
 from unittest import mock
 
+from actors.seams import Randomness
 from actors.seams.randomness import seeded_randomness
 from cluster.client import Client
 from cluster.client.reflector import Reflector
 from cluster.lab.simulation import demand, manifests
-from cluster.lab.simulation.nemesis import Nemesis, plan_clock_faults
+from cluster.lab.simulation.nemesis import Fault, Nemesis
 from cluster.lab.simulation.schedules import FAULTY_S
 from cluster.lab.simulation.world import World
 from cluster.lab.verify.history import History
@@ -31,6 +32,8 @@ _WORKLOAD = {
     "selector": {"matchLabels": _LABELS},
     "template": {"metadata": {"labels": _LABELS}, "spec": _POD},
 }
+_SUSPEND = ("suspend", "suspend_midway")
+_CLOCK = (*_SUSPEND, "clock_ahead", "clock_behind")
 _REACTION_S = 6.0
 """Enough virtual time for controllers and kubelets to act on a change."""
 
@@ -88,10 +91,25 @@ async def _deleted_owner(world: World, client: Client, history: History) -> None
         await _create(client, "pods", _POD, 1.0)
 
 
+def _plan_clock_faults(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
+    """Generate suspends and clock steps on random hosts, from now on."""
+    hosts = [*world.servers, *world.managers, *world.schedulers, *world.nodes]
+    faults = []
+    at_s = world.loop.time()
+    while at_s < until_s:
+        lasts_s = min(randomness.uniform(1.0, 20.0), until_s - at_s)
+        host = randomness.choice(hosts)
+        # A simulated container starts and exits at a date, so a step would change its behaviour.
+        kind = randomness.choice(_SUSPEND if host in world.nodes else _CLOCK)
+        faults.append(Fault(at_s, kind, host, lasts_s))
+        at_s += randomness.expovariate(1 / 3.0)
+    return faults
+
+
 async def _clocks(world: World, client: Client, history: History) -> None:
     """Suspend random hosts, and step their clocks in both directions."""
     randomness = seeded_randomness(f"{world.seed}/clocks")
-    await Nemesis(world, randomness).execute(plan_clock_faults(randomness, world, FAULTY_S))
+    await Nemesis(world, randomness).execute(_plan_clock_faults(randomness, world, FAULTY_S))
 
 
 async def _stale_job(world: World, client: Client, history: History) -> None:
