@@ -49,6 +49,7 @@ CALLED = (
     "cluster.rootless.networks:of_control_plane",
     "cluster.rootless.networks:of_node",
     "cluster.rootless.node:NodeUplink",
+    "cluster.rootless.node:call_inside",
     "cluster.rootless.node:launcher",
     "cluster.scheduler.scheduler:Scheduler",
     "cluster.translation.network:for_actor",
@@ -96,6 +97,7 @@ FIXED = (
     "cluster.kubelet.runtimes.helpers.proot_entry:main",
     "cluster.kubelet.runtimes.helpers.session:main",
     "cluster.kubelet.runtimes.helpers.tracing.availability:main",
+    "cluster.rootless.node:_call",
     "cluster.rootless.uplink_server:main",
 )
 """Names that Python's own import resolves, without `MOVED`. Each needs a module on disk."""

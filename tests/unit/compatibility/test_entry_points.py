@@ -31,7 +31,7 @@ def test_a_component_is_created_from_its_former_name() -> None:
 
 @pytest.mark.needs("git-history")
 @pytest.mark.parametrize("release", [*releases.RELEASES, "HEAD"])
-def test_every_name_in_the_source_of_a_release_is_listed(release: str) -> None:
+def test_every_name_in_the_source_is_listed(release: str) -> None:
     pattern = r'"(cluster|actors|raftstore)(\.[a-z_0-9]+)+:[A-Za-z_]+"'
     commit = releases.RELEASES.get(release, release)  # HEAD will become a release too.
     command = ["git", "grep", "-ohE", pattern, commit, "--", "actors", "cluster", "raftstore"]
