@@ -18,7 +18,7 @@ RELEASES = {
     "0.3": "cbf0b376",
     "0.4": "a3b9ab64",
 }
-PREVIOUS = [name for name in RELEASES if f"{name}.0" != VERSION][-1]
+PREVIOUS = [name for name in RELEASES if VERSION not in (name, f"{name}.0")][-1]
 """The last release before this version. There is no upgrade from a release to itself."""
 _SYSCALL = re.compile(r"\b(os\.memfd_create|os\.pidfd_open|signal\.pidfd_send_signal)\(")
 _ADD_SYSCALLS = """

@@ -78,7 +78,7 @@ def main(
 
     Steps that have passed at this commit are skipped, so the same command resumes an interrupted
     check. The exit code is 0 only if all selected steps have passed at this commit or, with
-    --keep, at a commit since the last release. --keep does not apply to the benchmarks.
+    --keep, at a commit since the previous release. --keep does not apply to the benchmarks.
     """
     known = {stage.name: stage for stage in stages(Inputs(**inputs))}
     if unknown := [name for name in names if name not in known]:

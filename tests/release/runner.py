@@ -14,6 +14,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -26,6 +27,7 @@ from actors.version import VERSION
 PASSED, FAILED, NOT_RUN = "passed", "failed", "not run"
 RECORD = "tests/release/record/steps.json"
 _TAIL_BYTES = 1 << 16
+_SIGNAL_CHECK_S = 0.2
 
 
 @dataclass(frozen=True)
@@ -82,7 +84,7 @@ class Runner:
     commit: str
     report: Callable[[str], None]
     earlier_commits: Sequence[str] = ()
-    """The ancestors since the last release, newest first. Passes at other commits do not count."""
+    """The ancestors since the previous release, newest first. Passes elsewhere do not count."""
     host: str = ""
 
     def result(self, stage: Stage) -> Result:
@@ -205,24 +207,14 @@ class Runner:
 def _run_command(command: str, directory: Path, environment: dict[str, str], log: IO[bytes]) -> int:
     """Run a step's command, and return its exit code.
 
-    A stop signal interrupts the step. After the step has exited, this raises KeyboardInterrupt.
+    After a stop signal, interrupt the step, wait for its exit, and raise KeyboardInterrupt.
     """
-    process: subprocess.Popen[bytes] | None = None
-    is_stopping = False
-
-    def interrupt(*_: object) -> None:
-        nonlocal is_stopping
-        is_stopping = True
-        if process is not None:
-            # Tests and benchmarks remove their clusters after SIGINT, but not after SIGTERM.
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGINT)
-
-    # The handlers come first, because a step must not inherit a background job's ignored SIGINT.
-    stop_signals = [signal.SIGINT, signal.SIGTERM]
+    signals: list[int] = []
+    # Install the handlers first, or the step would inherit a background job's ignored SIGINT.
+    stop_signals = [signal.SIGINT, signal.SIGQUIT, signal.SIGTERM]
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # `nohup` ignores SIGHUP.
         stop_signals.append(signal.SIGHUP)
-    handlers = {number: signal.signal(number, interrupt) for number in stop_signals}
+    handlers = {each: signal.signal(each, lambda n, _: signals.append(n)) for each in stop_signals}
     try:
         process = subprocess.Popen(
             ["bash", "-euo", "pipefail", "-c", command],
@@ -233,15 +225,26 @@ def _run_command(command: str, directory: Path, environment: dict[str, str], log
             stderr=subprocess.STDOUT,
             process_group=0,
         )
-        if is_stopping:  # The signal arrived while the step was starting.
-            interrupt()
-        exit_code = process.wait()
+        while process.returncode is None and not signals:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(_SIGNAL_CHECK_S)
+        if signals:
+            _interrupt(process)
+            raise KeyboardInterrupt
+        return process.returncode
     finally:
         for number, handler in handlers.items():
             signal.signal(number, handler)
-    if is_stopping:
-        raise KeyboardInterrupt
-    return exit_code
+
+
+def _interrupt(process: subprocess.Popen[bytes]) -> None:
+    """Send one SIGINT to a step, and wait. SIGTERM or a second SIGINT would skip its cleanup."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGINT)
+    with contextlib.suppress(OSError):  # After SIGHUP, the terminal is gone.
+        advice = f"if it hangs, run `kill -KILL -- -{process.pid}`"
+        print(f"waiting for the step to remove its clusters: {advice}", file=sys.stderr)
+    process.wait()
 
 
 def _judge(exit_code: int, evidence: str, output: str) -> tuple[str, str]:

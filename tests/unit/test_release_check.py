@@ -166,10 +166,12 @@ def test_an_interrupted_repetition_is_not_run_and_resumes(tmp_path: Path) -> Non
     assert (tmp_path / "runs").read_text() == "x"
 
 
-@pytest.mark.parametrize("name", ["INT", "TERM"])
+@pytest.mark.parametrize("name", ["INT", "TERM", "QUIT"])
 def test_a_stopped_check_waits_until_its_step_has_cleaned_up(tmp_path: Path, name: str) -> None:
-    # The step's child signals only the check, as `kill PID` would.
-    child = f"trap 'touch cleaned; exit' INT; kill -{name} {os.getpid()}; while :; do sleep 1; done"
+    # The step's child signals only the check, as `kill PID` would, and again during its cleanup.
+    kill = f"kill -{name} {os.getpid()}"
+    cleanup = f"trap - INT; {kill}; sleep 0.5 && touch cleaned; exit"
+    child = f"trap '{cleanup}' INT; {kill}; for _ in {{1..60}}; do sleep 1; done"
     stage = Stage("some", [Step(f"bash -c {shlex.quote(child)}; true")])
     with pytest.raises(KeyboardInterrupt):
         resume(runner(tmp_path), stage)
