@@ -287,7 +287,8 @@ def list_runs(name: str, output: str) -> None:
     if output == "json":
         click.echo(json.dumps([*found.values()], indent=2))
         return
-    columns = ("RUN", "EXPERIMENT", "VERDICT", "LOST", "REPORT")
+    # The count covers only the load on the API server. A workload's losses are in the report.
+    columns = ("RUN", "EXPERIMENT", "VERDICT", "LOST-API-WRITES", "REPORT")
     rows = (
         (path.parent.name, r["experiment"], r["verdict"], _count(r["figures"]["lostWrites"]),
          str(path.with_name(REPORT)))

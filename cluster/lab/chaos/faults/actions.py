@@ -164,6 +164,8 @@ class Actions:
             pods, where = target.pods, ""
             if pods and pods.namespaces and not pods.of_load:
                 where = f" in the namespace {listed(pods.namespaces)}"
+            if pods and pods.labels:
+                where += f" (label selector: {pods.labels})"
             raise NoTarget(f"its target matches nothing{where}")
         if not targets.how_many(len(found), target):
             raise NoTarget(f"{target.percent}% of {len(found)} matches rounds down to no target")

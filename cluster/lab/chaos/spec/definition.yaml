@@ -15,7 +15,7 @@ spec:
     subresources: {status: {}}
     additionalPrinterColumns:
     - {name: Phase, type: string, jsonPath: .status.phase}
-    - {name: Lost, type: integer, jsonPath: .status.figures.lostWrites}
+    - {name: Lost-API-Writes, type: integer, jsonPath: .status.figures.lostWrites}
     - {name: Outage, type: number, jsonPath: .status.figures.longestOutageSeconds}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     schema:

@@ -113,7 +113,8 @@ class Observer:
             self._progress.detail(f"waiting for {url}: {response.problem}")
             limit_s = TIMEOUT_S if response.is_starting else OTHER_PORTS_S
             if time.monotonic() - started_s > limit_s:
-                raise RuntimeError(f"{url} fails without any fault: {response.problem}")
+                advice = "choose a --url that serves plain HTTP, with a status below 400"
+                raise RuntimeError(f"{url} fails without any fault: {response.problem}; {advice}")
             time.sleep(_POLL_S)
         self.started_s = time.monotonic()
 

@@ -18,7 +18,10 @@ OBJECTS_RECOVERED = "workload objects recovered"
 SLOWDOWN_MIN_S = 0.1
 """Responses are slow if they take this much longer than before the fault, and twice as long."""
 DATA_NOT_TESTED = "data safety: no workload wrote and read data, so a lost write would go unnoticed"
-USERS_NOT_TESTED = "requests of users: only health checks were watched; pass --url"
+USERS_NOT_TESTED = (
+    "requests of users: only health checks were watched; pass --url or, for a service without"
+    " HTTP, add a workload to a saved trial"
+)
 
 
 class Outcome(TypedDict):
@@ -183,8 +186,10 @@ def describe_deviation(repeated: Outcome | None) -> str:
 
 def describe_effect(measured: Outcome) -> str:
     match measured["effect"]:
-        case "none" | "unknown":
-            return measured["effect"]
+        case "none":
+            return "none observed"  # The checks can miss a short outage or a dropped connection.
+        case "unknown":
+            return "unknown"
         case "slow" if measured["latencySeconds"]:
             return f"slow: {measured['latencySeconds']:g} s per request"
         case effect if measured["outages"] > 1:

@@ -224,7 +224,7 @@ def result_of(*, took_s: float = 0.01, problem: str = "", until_s: float = 10, *
 @pytest.mark.parametrize(
     ("probes", "effect", "recovery"),
     [
-        ({}, "none", "0 s"),
+        ({}, "none observed", "0 s"),
         ({"tookEffect": False}, "unknown", "unknown"),
         ({"targets": []}, "unknown", "unknown"),
         ({"took_s": 0.4}, "slow: 0.4 s per request", "0 s"),

@@ -65,3 +65,8 @@ def test_errors_that_never_stop_give_a_warning(monkeypatch: pytest.MonkeyPatch) 
     started_s, progress = start(monkeypatch, lambda now_s: 500 if now_s % 5 == 0 else 200)
     assert PATIENCE_S < started_s < PATIENCE_S + 2
     assert "keeps returning server errors" in progress.warn.call_args.args[0]
+
+
+def test_a_url_that_never_works_is_refused_with_advice(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(RuntimeError, match="has status 404; choose a --url that serves plain HTTP"):
+        start(monkeypatch, lambda _: 404)
