@@ -210,11 +210,15 @@ def _run_command(command: str, directory: Path, environment: dict[str, str], log
     After a stop signal, interrupt the step, wait for its exit, and raise KeyboardInterrupt.
     """
     signals: list[int] = []
+
+    def record(number: int, _frame: object) -> None:
+        signals.append(number)
+
     # Install the handlers first, or the step would inherit a background job's ignored SIGINT.
     stop_signals = [signal.SIGINT, signal.SIGQUIT, signal.SIGTERM]
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # `nohup` ignores SIGHUP.
         stop_signals.append(signal.SIGHUP)
-    handlers = {each: signal.signal(each, lambda n, _: signals.append(n)) for each in stop_signals}
+    handlers = {number: signal.signal(number, record) for number in stop_signals}
     try:
         process = subprocess.Popen(
             ["bash", "-euo", "pipefail", "-c", command],

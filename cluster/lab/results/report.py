@@ -28,8 +28,8 @@ from cluster.lab.results.records import (
 Cards = Sequence[tuple[str, str, str]]
 """The key of a measurement in the result, its label and its unit."""
 CARDS: Cards = (
-    ("acknowledgedWrites", "writes acknowledged", ""),
-    ("lostWrites", "writes lost", ""),
+    ("acknowledgedWrites", "API writes acknowledged", ""),
+    ("lostWrites", "API writes lost", ""),
     ("wrongAnswers", "wrong responses", ""),
     ("longestOutageSeconds", "longest API outage", " s"),
     ("p99Milliseconds", "p99 API latency", " ms"),

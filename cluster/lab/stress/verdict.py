@@ -46,7 +46,7 @@ CARDS = (
     ("requests", "requests", ""),
     ("failedRequests", "requests failed", ""),
     ("acknowledgedWrites", "writes of the experiment", ""),
-    ("lostWrites", "writes lost", ""),
+    ("lostWrites", "API writes lost", ""),
     ("longestOutageSeconds", "longest outage", " s"),
 )
 

@@ -84,8 +84,8 @@ def assert_not_injected(shop: Shop, name: str, verdict: str, reason: str) -> Non
 
 def test_a_selector_that_matches_nothing_waits(shop: Shop) -> None:
     shop.apply("PodChaos", "typo", failure("c"))
-    assert_not_injected(shop, "podchaos/typo", "Waiting", "matches nothing")
-    assert_not_injected(shop, "podchaos/typo", "Waiting", "(label selector: run=c)")
+    reason = f"matches nothing in the namespace {shop.namespace} (label selector: run=c)"
+    assert_not_injected(shop, "podchaos/typo", "Waiting", reason)
 
 
 def test_a_tenant_cannot_select_another_namespace_even_after_an_admins_edit(shop: Shop) -> None:

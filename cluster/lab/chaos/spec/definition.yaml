@@ -16,7 +16,7 @@ spec:
     additionalPrinterColumns:
     - {name: Phase, type: string, jsonPath: .status.phase}
     - {name: Lost-API-Writes, type: integer, jsonPath: .status.figures.lostWrites}
-    - {name: Outage, type: number, jsonPath: .status.figures.longestOutageSeconds}
+    - {name: API-Outage, type: number, jsonPath: .status.figures.longestOutageSeconds}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     schema:
       openAPIV3Schema:

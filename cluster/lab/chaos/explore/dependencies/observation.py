@@ -113,7 +113,9 @@ class Observer:
             self._progress.detail(f"waiting for {url}: {response.problem}")
             limit_s = TIMEOUT_S if response.is_starting else OTHER_PORTS_S
             if time.monotonic() - started_s > limit_s:
-                advice = "choose a --url that serves plain HTTP, with a status below 400"
+                advice = "check the URL, which must serve plain HTTP"
+                if response.is_starting:
+                    advice = "check the server's logs"
                 raise RuntimeError(f"{url} fails without any fault: {response.problem}; {advice}")
             time.sleep(_POLL_S)
         self.started_s = time.monotonic()

@@ -127,7 +127,9 @@ def _cell(cell: Cell) -> Content:
     measured = cell["outcome"]
     if measured is None:
         return tag("span.soft", "not tested", title=cell["notTested"])
-    effect = outcomes.describe_effect(measured).replace("none observed", "no observed effect")
+    effect = outcomes.describe_effect(measured)
+    if measured["effect"] == "none":  # This table's headings do not contain the word "effect".
+        effect = "no observed effect"
     return (
         tag(f"b.{_STATES[measured['verdict']]}", _with_unit(effect)),
         tag("div", _with_unit(f"recovery: {outcomes.describe_recovery(measured)}")),

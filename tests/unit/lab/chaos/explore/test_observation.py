@@ -67,6 +67,9 @@ def test_errors_that_never_stop_give_a_warning(monkeypatch: pytest.MonkeyPatch) 
     assert "keeps returning server errors" in progress.warn.call_args.args[0]
 
 
-def test_a_url_that_never_works_is_refused_with_advice(monkeypatch: pytest.MonkeyPatch) -> None:
-    with pytest.raises(RuntimeError, match="has status 404; choose a --url that serves plain HTTP"):
-        start(monkeypatch, lambda _: 404)
+@pytest.mark.parametrize(("status", "advice"), [(404, "the URL"), (500, "the server's logs")])
+def test_a_url_that_never_works_is_refused_with_advice(
+    monkeypatch: pytest.MonkeyPatch, status: int, advice: str
+) -> None:
+    with pytest.raises(RuntimeError, match=f"has status {status}; check {advice}"):
+        start(monkeypatch, lambda _: status)
