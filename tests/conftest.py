@@ -137,6 +137,17 @@ def kubectl_cache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def session_files(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Name a directory for files that several test modules share.
+
+    `atexit` cannot remove such files reliably, because xdist kills a worker that exits slowly.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TEST_SESSION_FILES", str(tmp_path_factory.mktemp("session")))
+        yield
+
+
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_timeout_set_timer(settings: Any) -> Generator[None, Any, Any]:
     """Scale pytest's timeout like all other limits: see `patience`."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 import atexit
 import functools
 import json
+import os
 import shutil
 import subprocess
 import tempfile
@@ -77,8 +78,10 @@ def hide(hosts: Hosts, number: int, *programs_or_files: str | Path) -> None:
 @functools.cache
 def _registry_data() -> Path:
     """Build and push the images once for each process, and return the registry's storage."""
-    directory = Path(tempfile.mkdtemp(prefix="rk-images-"))
-    atexit.register(shutil.rmtree, directory)
+    parent = os.environ.get("TEST_SESSION_FILES")
+    directory = Path(tempfile.mkdtemp(prefix="rk-images-", dir=parent))
+    if parent is None:  # Benchmarks run without pytest.
+        atexit.register(shutil.rmtree, directory)
     with docker_registry(directory) as registry:
         for name in server_images.IMAGES:
             layout = server_images.build(name, directory / "layout")
