@@ -295,7 +295,7 @@ def test_no_action_passes_if_its_injection_silently_does_nothing(
 
 
 @pytest.mark.more
-@pytest.mark.needs("pod-networks")
+@pytest.mark.needs("pod-networks", "fuse")
 def test_every_fault_for_pods_has_evidence_and_the_pods_recover(shop: Cluster) -> None:
     start_pods(shop, *IN_PODS)
     faults = [{**f, "target": pods(name), "for": f"{seconds(3):g}s"} for name, f in IN_PODS.items()]

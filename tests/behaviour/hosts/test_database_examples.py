@@ -21,7 +21,7 @@ pytestmark = [
     pytest.mark.cluster,
     pytest.mark.more,
     pytest.mark.timeout(3600),
-    pytest.mark.needs("server-images", "etcd", "etcdctl", "patroni", "host-profiles"),
+    pytest.mark.needs("server-images", "etcd", "etcdctl", "patroni", "host-profiles", "fuse"),
 ]
 
 
