@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import http.client
 import json
 import os
 import re
-import socket
 import statistics
 import subprocess
 import time
@@ -70,10 +70,13 @@ def pod_spec(script: str, restart: str = "Always") -> Object:
 
 
 def fetch_page(port: int) -> None:
-    with socket.create_connection(("127.0.0.1", port)) as connection:
-        connection.sendall(b"GET /hostname HTTP/1.0\r\n\r\n")
-        with connection.makefile("rb") as response:
-            assert b" 200 " in response.read()
+    """Read a page up to its Content-Length, because containerd delays the stream's end by 1 s."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+        connection.request("GET", "/hostname")
+        response = connection.getresponse()
+        assert response.status == 200
+        assert response.length
+        response.read()
 
 
 def steps(namespace: Namespace, scale: float) -> Iterator[str]:
