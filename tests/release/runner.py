@@ -221,7 +221,8 @@ def _run_command(command: str, directory: Path, environment: dict[str, str], log
     handlers = {number: signal.signal(number, record) for number in stop_signals}
     try:
         process = subprocess.Popen(
-            ["bash", "-euo", "pipefail", "-c", command],
+            # Without a trap, bash can die of SIGINT just after a fork, and not wait for its child.
+            ["bash", "-euo", "pipefail", "-c", f"trap 'exit 130' INT; {command}"],
             cwd=directory,
             env=environment,
             stdin=subprocess.DEVNULL,

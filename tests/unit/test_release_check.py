@@ -6,9 +6,11 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -167,12 +169,17 @@ def test_an_interrupted_repetition_is_not_run_and_resumes(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("name", ["INT", "TERM", "QUIT"])
-def test_a_stopped_check_waits_until_its_step_has_cleaned_up(tmp_path: Path, name: str) -> None:
+def test_a_stopped_check_waits_until_its_step_has_cleaned_up(
+    tmp_path: Path, request: pytest.FixtureRequest, name: str
+) -> None:
     # The step's child signals only the check, as `kill PID` would, and again during its cleanup.
     kill = f"kill -{name} {os.getpid()}"
     cleanup = f"trap - INT; {kill}; sleep 0.5 && touch cleaned; exit"
     child = f"trap '{cleanup}' INT; {kill}; for _ in {{1..60}}; do sleep 1; done"
     stage = Stage("some", [Step(f"bash -c {shlex.quote(child)}; true")])
+    # If the check does not wait, the second signal must fail this test instead of killing pytest.
+    number = signal.Signals[f"SIG{name}"]
+    request.addfinalizer(partial(signal.signal, number, signal.signal(number, lambda *_: None)))
     with pytest.raises(KeyboardInterrupt):
         resume(runner(tmp_path), stage)
     assert (tmp_path / "cleaned").exists()
