@@ -37,6 +37,7 @@ CALLED = (
     "cluster.kubelet.network.overlay:Overlay",
     "cluster.kubelet.runtimes.reap:cut_power",
     "cluster.kubelet.runtimes.reap:halt",
+    "cluster.kubelet.runtimes.reap:reap",
     "cluster.kubelet.simulated.fleet:Fleet",
     "cluster.lab.chaos.controller:ExperimentController",
     "cluster.lab.stress.generator_socket:forward",

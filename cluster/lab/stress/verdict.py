@@ -47,7 +47,7 @@ CARDS = (
     ("failedRequests", "requests failed", ""),
     ("acknowledgedWrites", "writes of the experiment", ""),
     ("lostWrites", "API writes lost", ""),
-    ("longestOutageSeconds", "longest outage", " s"),
+    ("longestOutageSeconds", "longest API outage", " s"),
 )
 
 

@@ -115,7 +115,7 @@ class Observer:
             if time.monotonic() - started_s > limit_s:
                 advice = "check the URL, which must serve plain HTTP"
                 if response.is_starting:
-                    advice = "check the server's logs"
+                    advice = "check the server's logs and the URL's port"
                 raise RuntimeError(f"{url} fails without any fault: {response.problem}; {advice}")
             time.sleep(_POLL_S)
         self.started_s = time.monotonic()
