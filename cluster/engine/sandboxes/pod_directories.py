@@ -74,10 +74,13 @@ def _is_ours(link: str) -> bool:
 
 def remove_linked(link: str) -> None:
     """Remove a link and the directory that it names. Do nothing if the path is not a link."""
-    if _is_ours(link):
-        records.remove_tree(os.readlink(link))
-    if os.path.islink(link):
-        os.unlink(link)
+    # An exited container's root is removed in the background, which can overlap with this removal.
+    with contextlib.suppress(FileNotFoundError):
+        if _is_ours(link):
+            records.remove_tree(os.readlink(link))
+    with contextlib.suppress(FileNotFoundError):
+        if os.path.islink(link):
+            os.unlink(link)
 
 
 def remove(pod_folder: str, *, keep_volumes: bool = False) -> None:
