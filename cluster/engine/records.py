@@ -179,10 +179,10 @@ def remove_tree(path: str) -> None:
     """Remove a directory, including overlayfs work directories that have no permissions."""
 
     def make_accessible(function: Any, failed: str, _info: Any) -> None:
-        if not os.path.lexists(failed):
-            return
         # The removal of a pod can overlap with that of one of its containers.
         with contextlib.suppress(FileNotFoundError):
+            with contextlib.suppress(PermissionError):  # The parent may not be searchable yet.
+                os.lstat(failed)  # The parent of a path that is gone must keep its mode.
             os.chmod(os.path.dirname(failed), stat.S_IRWXU)
             if not os.path.islink(failed):
                 os.chmod(failed, stat.S_IRWXU)
