@@ -181,10 +181,10 @@ def remove_tree(path: str) -> None:
     def make_accessible(function: Any, failed: str, _info: Any) -> None:
         # The removal of a pod can overlap with that of one of its containers.
         with contextlib.suppress(FileNotFoundError):
-            with contextlib.suppress(PermissionError):  # The parent may not be searchable yet.
-                os.lstat(failed)  # The parent of a path that is gone must keep its mode.
-            os.chmod(os.path.dirname(failed), stat.S_IRWXU)
-            if not os.path.islink(failed):
+            if failed != path:  # The tree's parent is not ours to change.
+                os.chmod(os.path.dirname(failed), stat.S_IRWXU)
+            # A file keeps its mode, because it can be a hard link into an image's layer.
+            if stat.S_ISDIR(os.lstat(failed).st_mode):
                 os.chmod(failed, stat.S_IRWXU)
             if function in (os.unlink, os.rmdir):
                 function(failed)

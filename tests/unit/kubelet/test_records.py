@@ -18,11 +18,13 @@ def test_a_tree_with_inaccessible_directories_is_removed(tmp_path: Path, mode: i
     tree = tmp_path / "tree"
     kept = tmp_path / "kept"
     kept.touch(0o400)
+    tmp_path.chmod(0o750)
     directories = [tree, tree / "outer", tree / "outer/inner"]
     for directory in directories:
         directory.mkdir()
         (directory / "file").touch()
         (directory / "link").symlink_to(kept)
+        (directory / "hard-link").hardlink_to(kept)
     for directory in reversed(directories):
         directory.chmod(mode)
     command = [sys.executable, "-c", REMOVE, str(tree)]
@@ -31,3 +33,4 @@ def test_a_tree_with_inaccessible_directories_is_removed(tmp_path: Path, mode: i
     subprocess.run(command, check=True)
     assert list(tmp_path.iterdir()) == [kept]
     assert kept.stat().st_mode & 0o777 == 0o400
+    assert tmp_path.stat().st_mode & 0o777 == 0o750
