@@ -8,6 +8,7 @@ process, and `exit.json`. All are disposable, because no container survives a po
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import shutil
 import stat
@@ -192,11 +193,29 @@ def remove_tree(path: str) -> None:
                 shutil.rmtree(failed, onerror=make_accessible)
 
     try:
-        if os.path.lexists(path):
+        if os.path.islink(path):
+            os.unlink(path)
+        elif os.path.lexists(path):
             shutil.rmtree(path, onerror=make_accessible)
     except RecursionError:  # A container can nest directories deeper than Python can recurse.
-        subprocess.run(["chmod", "-R", "u+rwX", "--", path], capture_output=True, check=False)
-        done = subprocess.run(["rm", "-rf", "--", path], capture_output=True, check=False)
-        if done.returncode:
-            cause = done.stderr[-200:].decode(errors="replace")
-            raise OSError(f"failed to remove {path}: {cause}") from None
+        _remove_deep_tree(path)
+    except OSError as error:
+        # Newer Pythons do not recurse, but need a descriptor for each level and report full paths.
+        if error.errno not in (errno.EMFILE, errno.ENAMETOOLONG):
+            raise
+        _remove_deep_tree(path)
+
+
+def _remove_deep_tree(path: str) -> None:
+    remove = ["rm", "-rf", "--", path]
+    result = subprocess.run(remove, capture_output=True, check=False)
+    if result.returncode:
+        # Only -execdir works on paths that exceed PATH_MAX, and it rejects a relative PATH entry.
+        find = [shutil.which("find") or "find", os.path.abspath(path), "-type", "d"]
+        find += ["!", "-perm", "-700", "-execdir", shutil.which("chmod") or "chmod"]
+        find += ["u+rwx", "{}", ";"]
+        subprocess.run(find, env={"PATH": os.defpath}, capture_output=True, check=False)
+        result = subprocess.run(remove, capture_output=True, check=False)
+    if result.returncode:
+        cause = result.stderr[-200:].decode(errors="replace")
+        raise OSError(f"failed to remove {path}: {cause}") from None
