@@ -66,6 +66,11 @@ def _doubts(summary: Summary) -> Iterator[str]:
     for claim in summary["claims"]:
         if claim["state"] == "unproved":
             yield from claim["evidence"]
+    # A reason can name a field of the experiment, such as `every`, for which there is no option.
+    for cell in summary["cells"]:
+        if cell["outcome"] and cell["outcome"]["verdict"] == UNDECIDED:
+            yield f"to change an undecided trial, edit its file and replay it: {cell['replay']}"
+            break
 
 
 def _omissions(summary: Summary) -> Iterator[str]:

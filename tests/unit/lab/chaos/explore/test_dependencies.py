@@ -301,6 +301,13 @@ def summary_of(*cells: Any) -> Any:
     }
 
 
+@pytest.mark.parametrize("has_effect", [True, False])
+def test_an_undecided_trial_is_shown_with_its_replay_command(*, has_effect: bool) -> None:
+    trial = cell(result_of(tookEffect=has_effect)) | {"replay": "explore --replay db-hang.yaml"}
+    rows = str([*report.summary_rows(summary_of(trial))])
+    assert ("replay it: explore --replay db-hang.yaml" in rows) != has_effect
+
+
 @pytest.mark.parametrize(("probes", "is_unnoticed"), [({}, True), ({"took_s": 0.4}, False)])
 def test_a_pass_is_shown_with_its_limits(probes: Any, *, is_unnoticed: bool) -> None:
     result = result_of(**probes) | {"warnings": ["it had 2 restarts"]}
