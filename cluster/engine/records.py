@@ -194,7 +194,8 @@ def remove_tree(path: str) -> None:
 
     try:
         if os.path.islink(path):
-            os.unlink(path)
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(path)
         elif os.path.lexists(path):
             shutil.rmtree(path, onerror=make_accessible)
     except RecursionError:  # A container can nest directories deeper than Python can recurse.
@@ -210,7 +211,7 @@ def _remove_deep_tree(path: str) -> None:
     remove = ["rm", "-rf", "--", path]
     result = subprocess.run(remove, capture_output=True, check=False)
     if result.returncode:
-        # Only -execdir works on paths that exceed PATH_MAX, and it rejects a relative PATH entry.
+        # Only -execdir works on very long paths. It rejects a $PATH that has a relative entry.
         find = [shutil.which("find") or "find", os.path.abspath(path), "-type", "d"]
         find += ["!", "-perm", "-700", "-execdir", shutil.which("chmod") or "chmod"]
         find += ["u+rwx", "{}", ";"]

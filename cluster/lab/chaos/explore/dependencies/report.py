@@ -69,8 +69,8 @@ def _doubts(summary: Summary) -> Iterator[str]:
     # A reason can name a field of the experiment, such as `every`, for which there is no option.
     for cell in summary["cells"]:
         if cell["outcome"] and cell["outcome"]["verdict"] == UNDECIDED:
-            yield f"to change an undecided trial, edit its file and replay it: {cell['replay']}"
-            break
+            subject = f"{cell['dependency']}, {cell['fault']}"
+            yield f"{subject}: to change the trial, edit its file and run {cell['replay']}"
 
 
 def _omissions(summary: Summary) -> Iterator[str]:

@@ -305,7 +305,7 @@ def summary_of(*cells: Any) -> Any:
 def test_an_undecided_trial_is_shown_with_its_replay_command(*, has_effect: bool) -> None:
     trial = cell(result_of(tookEffect=has_effect)) | {"replay": "explore --replay db-hang.yaml"}
     rows = str([*report.summary_rows(summary_of(trial))])
-    assert ("replay it: explore --replay db-hang.yaml" in rows) != has_effect
+    assert ("edit its file and run explore --replay db-hang.yaml" in rows) != has_effect
 
 
 @pytest.mark.parametrize(("probes", "is_unnoticed"), [({}, True), ({"took_s": 0.4}, False)])
