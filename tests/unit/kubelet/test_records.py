@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -16,6 +17,9 @@ REMOVE = "import sys; from cluster.engine import records; records.remove_tree(sy
 
 
 def _remove_as_owner(tree: Path, open_files: int = 1024) -> None:
+    # prlimit refuses a soft limit above the hard limit.
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    open_files = min(open_files, hard_limit)
     command = ["prlimit", f"--nofile={open_files}:", sys.executable, "-c", REMOVE, str(tree)]
     if capabilities.has("chown"):  # Root's capabilities would override the modes.
         command = ["setpriv", "--bounding-set=-dac_override,-dac_read_search", *command]
