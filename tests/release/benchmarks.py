@@ -37,7 +37,8 @@ EVERYDAY = Benchmark(
 UNLIMITED = EVERYDAY._replace(
     title="Everyday tasks without rate limits",
     method="is repeated with 5,000 requests per second allowed for the peer's controller manager, "
-    "scheduler and kubelet.",
+    "scheduler and kubelet. raykube's configuration is unchanged, so the differences between its "
+    "times in the two tables show how much runs vary.",
     peer_mode="unlimited",
 )
 STARTUP = Benchmark(
@@ -81,15 +82,17 @@ API = Benchmark(
     "API server",
     "scripts/bench api --peer KUBECONFIG --rounds 3 --seconds 2",
     "sends the same load to both servers in turn, with TLS and RBAC. Rates are for concurrent "
-    "clients and times for a single client. Results are medians, as single rounds vary by 30 % or "
-    "more. A raykube API server uses one core, while kube-apiserver can use all cores.",
+    "clients and times for a single client. Results are medians, as single rounds can differ by a "
+    "factor of two or more. A raykube API server uses one core, while kube-apiserver can use all "
+    "cores.",
     "kube-apiserver",
 )
 KINDS = Benchmark(
     "Every kind",
     "scripts/bench kinds --peer KUBECONFIG --seconds 1",
     "sends dry-run creates of a small and a large generated object of each built-in kind, to both "
-    "servers in turn, from 64 and from 4 clients. Each load runs once.",
+    "servers in turn, from 64 and from 4 clients. Each load runs once. Kinds that the peer does "
+    "not serve are not compared.",
     "kube-apiserver",
 )
 BENCHMARKS = (EVERYDAY, UNLIMITED, STARTUP, CAPACITY, PROFILES, STORE, SCHEDULER, KINDS, API)

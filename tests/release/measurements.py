@@ -59,7 +59,10 @@ def page(results: Results, conformance: str) -> str:
     ]
     for benchmark in BENCHMARKS:
         paragraphs += [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}"]
-        paragraphs.append(section(benchmark, results.rows[benchmark.title]))
+        rows = results.rows[benchmark.title]
+        paragraphs.append(section(benchmark, rows))
+        if benchmark is STORE:
+            paragraphs += _store_memory(rows)
     return "\n\n".join(paragraphs) + "\n"
 
 
@@ -120,6 +123,15 @@ def _tasks(benchmark: Benchmark, rows: Sequence[Row]) -> str:
     return _table(
         ["task", "raykube", benchmark.peer, "speed", "CPU time", "peer's CPU time"], cells
     )
+
+
+def _store_memory(rows: Sequence[Row]) -> list[str]:
+    """Describe the store's memory, which the table omits because it is not a speed."""
+    return [
+        f"The {_name(row)} is {_value(row)}, compared with {_value(row, 'peer')} for {STORE.peer}."
+        for row in rows
+        if row["unit"] == "MB" and "peer" in row
+    ]
 
 
 def _capacity(rows: Sequence[Row]) -> str:
