@@ -17,6 +17,7 @@ RELEASES = {
     "0.2": "ac3734fc",
     "0.3": "cbf0b376",
     "0.4": "a3b9ab64",
+    "0.5": "854b027e",
 }
 PREVIOUS = [name for name in RELEASES if VERSION not in (name, f"{name}.0")][-1]
 """The last release before this version. There is no upgrade from a release to itself."""
