@@ -78,7 +78,7 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed_is() -> None:
     ("name", "first"),
     [
         pytest.param("lost watch event", 1, marks=pytest.mark.more),
-        ("sessions do not deduplicate", 1),
+        ("sessions do not deduplicate", 6),
         ("lease expires early", 1),
         ("a restored snapshot lost old values", 2),
         ("a leader that removes itself never campaigns", 12),
