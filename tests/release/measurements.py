@@ -59,10 +59,7 @@ def page(results: Results, conformance: str) -> str:
     ]
     for benchmark in BENCHMARKS:
         paragraphs += [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}"]
-        rows = results.rows[benchmark.title]
-        paragraphs.append(section(benchmark, rows))
-        if benchmark is STORE:
-            paragraphs += _store_memory(rows)
+        paragraphs.append(section(benchmark, results.rows[benchmark.title]))
     return "\n\n".join(paragraphs) + "\n"
 
 
@@ -101,6 +98,12 @@ def section(benchmark: Benchmark, rows: Sequence[Row]) -> str:
         return _tasks(benchmark, rows)
     if not benchmark.peer:
         return _table(["measurement", "result"], ([_name(row), _value(row)] for row in rows))
+    if benchmark is STORE:
+        return "\n\n".join([_speeds(benchmark, rows), *_store_memory(rows)])
+    return _speeds(benchmark, rows)
+
+
+def _speeds(benchmark: Benchmark, rows: Sequence[Row]) -> str:
     loads = _slowest_first(rows)
     cells = [[_name(row), _value(row), _value(row, "peer"), _times(speed(row))] for row in loads]
     table = _table(["load", "raykube", benchmark.peer, "speed"], cells[:LOADS_SHOWN])
@@ -130,7 +133,7 @@ def _store_memory(rows: Sequence[Row]) -> list[str]:
     return [
         f"The {_name(row)} is {_value(row)}, compared with {_value(row, 'peer')} for {STORE.peer}."
         for row in rows
-        if row["unit"] == "MB" and "peer" in row
+        if row["unit"] == "MB" and row["peer"]
     ]
 
 
