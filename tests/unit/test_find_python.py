@@ -59,9 +59,14 @@ def test_a_shim_is_replaced_by_its_interpreter(programs: Path, chosen: str) -> N
     (shims := programs / "shims").mkdir()
     # Like pyenv's, this shim works in the clone only if the variable overrides .python-version.
     write_program(programs / "pyenv", "echo 3.12.1")
-    write_program(shims / "python3.12", f'[ "$PYENV_VERSION" ] && exec "{sys.executable}" "$@"')
+    # The script would replace the tests' own Python if that were an unoptimized build from pyenv.
+    interpreter = programs / "interpreter"
+    interpreter.touch()
+    disguise = f"import sys; sys.executable = '{interpreter}'"
+    run = f'code=$3; shift 3; exec "{sys.executable}" -c "{disguise}; $code" "$@"'
+    write_program(shims / "python3.12", f'[ "$PYENV_VERSION" ] || exit 1; {run}')
     result = find(programs, PATH=f"{shims}:{programs}", PYTHON=chosen)
-    assert Path(result.stdout.strip()).samefile(sys.executable)
+    assert Path(result.stdout.strip()).samefile(interpreter)
 
 
 def test_uv_provides_a_python_if_the_host_has_none(programs: Path) -> None:
