@@ -14,7 +14,7 @@ import pytest
 from fuzz.container_images import mock_registry
 from fuzz.container_images.registry_cases import RegistryCase
 from node_cluster import Cluster, pod
-from patience import eventually
+from patience import eventually, output_with
 from root_images import from_root
 
 from cluster.engine.images.store import ImageStore
@@ -88,4 +88,5 @@ def test_an_outage_does_not_swap_the_image_even_on_a_new_host(cluster: Cluster, 
     cluster.add_node(2)
     cluster.apply(task("outage", image, "node-2"))
     wait_for_text(cluster, "pod outage", "ErrImagePull")
-    assert "connection refused" in str(cluster.get("pod", "outage")["status"])
+    # The Event can appear before the kubelet has written the status.
+    output_with(lambda: str(cluster.get("pod", "outage")["status"]), "connection refused")
