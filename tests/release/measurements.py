@@ -131,7 +131,8 @@ def _tasks(benchmark: Benchmark, rows: Sequence[Row]) -> str:
 def _store_memory(rows: Sequence[Row]) -> list[str]:
     """Describe the store's memory, which the table omits because it is not a speed."""
     return [
-        f"The {_name(row)} is {_value(row)}, compared with {_value(row, 'peer')} for {STORE.peer}."
+        f"A million keys with {row['value_bytes']}-byte values add {_value(row)} to each member's "
+        f"memory, compared with {_value(row, 'peer')} for {STORE.peer}."
         for row in rows
         if row["unit"] == "MB" and row["peer"]
     ]

@@ -59,7 +59,7 @@ def test_a_shim_is_replaced_by_its_interpreter(programs: Path, chosen: str) -> N
     (shims := programs / "shims").mkdir()
     # Like pyenv's, this shim works in the clone only if the variable overrides .python-version.
     write_program(programs / "pyenv", "echo 3.12.1")
-    # The script would replace the tests' own Python if that were an unoptimized build from pyenv.
+    # The shim reports a placeholder, because find-python replaces an unoptimized build from pyenv.
     interpreter = programs / "interpreter"
     interpreter.touch()
     disguise = f"import sys; sys.executable = '{interpreter}'"

@@ -45,7 +45,7 @@ def outputs(*api_rows: dict[str, Any]) -> list[str]:
     for each, peer_s in ((EVERYDAY, 8), (UNLIMITED, 4)):
         rows[each] = [row("<a> Job", "s", 2, peer_s), row("CPU time: <a> Job", "s", 3, 5)]
     rows[API] += api_rows
-    rows[STORE].append(row("memory per member", "MB", 700, 300))
+    rows[STORE].append(row("memory per member", "MB", 700, 300, value_bytes=256))
     rows[CAPACITY] = [
         row("p99", "s", 0.5, None, limit=1, nodes=5, pods=10, verdict="Passed"),
         row("lists", "s", 60, None, limit=30, nodes=5, pods=1000, verdict="Failed"),
@@ -100,7 +100,7 @@ def test_the_slowest_load_is_shown_among_many(runner: Runner, slow: dict[str, An
 
 def test_the_memory_of_the_store_is_shown_although_it_is_not_a_speed(runner: Runner) -> None:
     _, page = publish(runner, run_benchmarks(runner))
-    assert "The memory per member is 700 MB, compared with 300 MB for etcd." in page
+    assert "256-byte values add 700 MB to each member's memory, compared with 300 MB for" in page
 
 
 def test_the_conditions_of_the_conformance_run_follow_its_result(runner: Runner) -> None:
