@@ -25,8 +25,12 @@ PERIODS_MAX = 1000
 """The number of outages, and of healthy periods, that a result lists."""
 PROBLEMS_MAX = 20
 """The number of distinct errors that are counted for one outage."""
-HANG_S = 1.0
-"""A slow success is listed as an outage if it exceeds the usual latency by this or by the limit."""
+HANG_S = 0.9
+"""A slow success is listed as an outage if it exceeds the usual latency by this or by the limit.
+
+A restart often delays a request by one retransmission of TCP's SYN, which takes 1 s. A threshold of
+exactly 1 s would list that delay in some runs and not in others.
+"""
 UNPROBED_S = 1.5
 """A report shows a longer pause between two probes as unprobed time."""
 

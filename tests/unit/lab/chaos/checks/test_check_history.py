@@ -113,6 +113,20 @@ def test_a_verdict_names_the_cause_or_the_setting_to_change(
     assert reason in "".join(judged["reasons"])
 
 
+@pytest.mark.parametrize(("delay_s", "outages"), [(1.0, 1), (0.5, 0)])
+@pytest.mark.parametrize("usual_s", [0.001, 0.025, 0.09])
+def test_a_delay_of_one_tcp_retransmission_is_listed_as_an_outage(
+    usual_s: float, delay_s: float, outages: int
+) -> None:
+    """RFC 6298 sets the initial retransmission timeout to 1 s."""
+    history = CheckHistory(Check("db", 0.25, 4, 3))
+    history.usual_s = usual_s
+    history.record("", 0, usual_s)
+    history.record("", 0.25, 0.25 + delay_s + usual_s)
+    assert len(history.summary()["outages"]) == outages
+    assert not history.exceeded
+
+
 def test_a_probe_that_still_hangs_is_an_ongoing_outage() -> None:
     history = CheckHistory(Check("db", 1, 60, 2))
     history.record("", 0, 0.1)
