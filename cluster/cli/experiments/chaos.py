@@ -110,8 +110,8 @@ def _record_forwarding(context: click.Context, argument: click.Parameter, value:
               help="Start APPLICATION, and run only this saved experiment.")  # fmt: skip
 @click.option("--seed", type=int, help="Draw the same schedules as an earlier exploration.")
 @click.option("--budget", type=Seconds(), default="10m",
-              help="The time for searching and shrinking. Default: 10m with -f, "
-              "else no limit.")  # fmt: skip
+              help="Start no further trial after this time, except for repeats. With -f, the "
+              "time also covers shrinking. Default: 10m with -f, else no limit.")  # fmt: skip
 @click.option("--trials", type=click.IntRange(1), metavar="N", help="Also limit them to N trials.")
 @click.option("--repeat", type=click.IntRange(0, 1000), default=3, metavar="N",
               help="Run each failure N more times, to count how often it recurs. "

@@ -170,7 +170,8 @@ class _Build:
         target = self._options.target.lower()
         if target and target not in names:
             known = ", ".join(filter(None, names)) or "none"
-            raise ImageError(f"{self._options.file} has no stage {target}; its stages are: {known}")
+            file = self._options.file
+            raise ImageError(f"{file} has no stage {target}; its named stages are: {known}")
         return names.index(target) if target else len(names) - 1
 
     def _warn_about_unused_arguments(self) -> None:
