@@ -25,11 +25,13 @@ PERIODS_MAX = 1000
 """The number of outages, and of healthy periods, that a result lists."""
 PROBLEMS_MAX = 20
 """The number of distinct errors that are counted for one outage."""
-HANG_S = 0.9
-"""A slow success is listed as an outage if it exceeds the usual latency by this or by the limit.
+HANG_S = 1.0
+"""A success that is delayed by more than this, or than the limit, shows that an outage went on."""
+LISTED_S = 0.9
+"""A success that is delayed by more than this, or than the limit, is listed as an outage.
 
-A restart often delays a request by one retransmission of TCP's SYN, which takes 1 s. A threshold of
-exactly 1 s would list that delay in some runs and not in others.
+A restart often delays a request by one retransmission of TCP's SYN, which takes 1 s. A delay counts
+without the usual latency, so this lists a retransmission if that latency is below 0.1 s.
 """
 UNPROBED_S = 1.5
 """A report shows a longer pause between two probes as unprobed time."""
@@ -163,7 +165,7 @@ class CheckHistory:
         return min(HANG_S, self.check.longest_outage_s or HANG_S)
 
     def _is_listed(self, outage: Outage) -> bool:
-        return bool(outage.failures) or outage.at_least_s > self._hang_s
+        return bool(outage.failures) or outage.at_least_s > min(LISTED_S, self._hang_s)
 
     def _finish(self, outage: Outage) -> None:
         self._compare_with_limit(outage)

@@ -127,6 +127,18 @@ def test_a_delay_of_one_tcp_retransmission_is_listed_as_an_outage(
     assert not history.exceeded
 
 
+def test_a_retransmission_after_failures_does_not_prove_a_longer_outage() -> None:
+    """The server may have been back for most of the time until the retransmission."""
+    history = CheckHistory(Check("db", 0.25, 4, 3))
+    history.usual_s = 0.01
+    history.record("", 0, 0.01)
+    for begun_s in (0.25, 2.5):
+        history.record("refused", begun_s, begun_s + 0.01)
+    history.record("", 2.75, 3.76)
+    assert not history.exceeded
+    assert "may exceed the limit" in "".join(history.summary()["doubts"])
+
+
 def test_a_probe_that_still_hangs_is_an_ongoing_outage() -> None:
     history = CheckHistory(Check("db", 1, 60, 2))
     history.record("", 0, 0.1)
