@@ -46,9 +46,10 @@ def perform(cluster: Cluster, subjects: Sequence[model.Subject]) -> list[Result]
 
 @pytest.mark.timeout(3600)
 def test_no_subject_gets_a_wrong_verdict(cluster: Cluster) -> None:
-    print(f"RAYKUBE_SEED={first_seed()}")
+    seed = first_seed()
+    print(f"RAYKUBE_SEED={seed}")
     count = int(os.environ.get("RAYKUBE_CASES", "40"))
-    subjects = [model.draw(first_seed() + number) for number in range(count)]
+    subjects = [model.draw(seed + number) for number in range(count)]
     wrong, undecided = [], 0
     for first in range(0, count, AT_ONCE):
         batch = subjects[first : first + AT_ONCE]
