@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from cluster.lab.results.percentiles import percentile
 from cluster.lab.results.records import StabilityRecord, StabilityState
 
 SUCCESSES = 3
@@ -24,7 +25,7 @@ EXTENSION_MAX = 4
 TOLERATED_SHARE_MAX = 0.1
 """A higher `successPercent` allowance is meant for the faults, and not for the time after them."""
 SLOW_FACTOR, SLOW_MARGIN_S = 3.0, 0.5
-"""A slow response exceeds the slowest response of the baseline by this factor and this margin."""
+"""A slow response exceeds the baseline's p90 by this factor, and its maximum by this margin."""
 SLOW_SHARE, SLOW_BURST_S = 1 / 3, 3.0
 """Slow responses may fill this share of the time, plus one stall of this length."""
 LAST_RESPONSE_S = 5.0
@@ -194,9 +195,11 @@ class RequestStability(Stability):
         self._tolerated_share = min(allowed_share, TOLERATED_SHARE_MAX)
         if self._baseline[0]:
             self._tolerated_share = max(self._tolerated_share, share_bounds(*self._baseline)[1])
-        timed = (s.ended_s - s.begun_s for s in baseline if s.is_timed)
+        timed = [s.ended_s - s.begun_s for s in baseline if s.is_timed]
         self._slowest_before_s = slowest_s = max(timed, default=math.inf)
-        self._slow_s = max(SLOW_FACTOR * slowest_s, slowest_s + SLOW_MARGIN_S, allowed_latency_s)
+        # A multiple of the maximum would let one stall in the baseline hide a lasting slowdown.
+        usual_s = percentile(timed, 90)
+        self._slow_s = max(SLOW_FACTOR * usual_s, slowest_s + SLOW_MARGIN_S, allowed_latency_s)
         self._error_level = self._slow_level_s = 0.0
         self._leaked_s = self._slow_until_s = window.faults_end_s
         self._recent: deque[Sample] = deque()

@@ -33,6 +33,17 @@ def test_rare_failures_do_not_pass_in_a_lucky_gap() -> None:
     assert "this may be chance" in part.problem
 
 
+@pytest.mark.parametrize(("latency_s", "state"), [(2.5, "failed"), (1.0, "stable")])
+def test_a_stall_in_the_baseline_does_not_hide_a_slowdown(latency_s: float, state: str) -> None:
+    baseline = [Sample(-2, -1.15), *[Sample(-1, -0.98)] * 42]
+    part = RequestStability(WINDOW, baseline, noun="probe", timeout_s=5)
+    now_s = 0.0
+    while stability.conclude([part], now_s) is None:
+        part.add(Sample(now_s, now_s + latency_s))
+        part.watched_until_s = now_s = now_s + latency_s
+    assert part.state == state
+
+
 def test_a_short_baseline_cannot_show_that_errors_are_new() -> None:
     def every_fifth(now_s: float) -> str:
         return "500" * (round(10 * now_s) % 5 == 4)
