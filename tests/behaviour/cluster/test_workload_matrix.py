@@ -118,8 +118,9 @@ def busy_processes(count: int) -> Iterator[None]:
 
 
 def test_a_sample(cluster: Cluster, namespace: str) -> None:
-    print(f"RAYKUBE_SEED={first_seed()}")
-    choose = random.Random(first_seed()).choice
+    seed = first_seed()
+    print(f"RAYKUBE_SEED={seed}")
+    choose = random.Random(seed).choice
     faults = [*FAULTS, choose([*FAULTS])]
     plan = {
         kind: (fault, [choose(CORRECT), choose(PLANTED)])
