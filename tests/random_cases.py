@@ -6,10 +6,13 @@ import os
 import random
 from collections.abc import Iterator
 
+# Drawn once, so that the seed that a test prints is also the seed that its helpers use.
+_RANDOM_SEED = random.randrange(1 << 30)
+
 
 def first_seed() -> int:
     """Return RAYKUBE_SEED, or else a random seed. Without --all, conftest.py sets the variable."""
-    return int(os.environ.get("RAYKUBE_SEED") or random.randrange(1 << 30))
+    return int(os.environ.get("RAYKUBE_SEED") or _RANDOM_SEED)
 
 
 def cases(default: int) -> Iterator[random.Random]:
