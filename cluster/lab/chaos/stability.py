@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -25,13 +25,15 @@ EXTENSION_MAX = 4
 TOLERATED_SHARE_MAX = 0.1
 """A higher `successPercent` allowance is meant for the faults, and not for the time after them."""
 SLOW_FACTOR, SLOW_MARGIN_S = 3.0, 0.5
-"""A slow response exceeds the baseline's p90 by this factor, and its maximum by this margin."""
+"""A slow response exceeds the baseline's latency by this factor and by this margin."""
+TAIL_FACTOR = 2
+"""A short baseline misses part of the tail: delays may be this much longer and more frequent."""
 SLOW_SHARE, SLOW_BURST_S = 1 / 3, 3.0
 """Slow responses may fill this share of the time, plus one stall of this length."""
 LAST_RESPONSE_S = 5.0
 """How long a failing application gets after the deadline, for the request that is in progress."""
 CHANCE_MAX = 0.005
-"""More errors than in the baseline fail a run only if chance explains them this rarely."""
+"""More errors or delays than before fail a run only if chance explains them this rarely."""
 _RECENT_MIN = 20
 _SIGMAS = 2.5
 _UNAVAILABLE = re.compile(
@@ -50,6 +52,10 @@ class Sample(NamedTuple):
     problem: str = ""
     is_timed: bool = True
     """Whether the latency can be compared with that of other samples."""
+
+    @property
+    def latency_s(self) -> float:
+        return self.ended_s - self.begun_s
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -170,6 +176,58 @@ def chance_of(failures: int, total: int, failures_before: int, total_before: int
     )
 
 
+class LatencyLimits:
+    """Decides which responses are slow, compared with the baseline.
+
+    A response far above the baseline's whole range is always slow. That limit alone would let one
+    stall in the baseline hide a lasting slowdown. So a response far above the median, called a
+    delay, is also slow if delays have become clearly more frequent. A leaky bucket measures that.
+    """
+
+    def __init__(self, baseline: Sequence[Sample], allowed_s: float) -> None:
+        in_order = sorted(baseline, key=lambda each: each.ended_s)
+        latencies = [each.latency_s for each in in_order if each.is_timed]
+        self.median_s = percentile(latencies, 50)
+        self.maximum_s = max(latencies, default=math.inf)
+        self.slow_s = max(
+            SLOW_FACTOR * percentile(latencies, 90),
+            TAIL_FACTOR * self.maximum_s,
+            self.maximum_s + SLOW_MARGIN_S,
+            allowed_s,
+        )
+        self._delay_s = max(SLOW_FACTOR * self.median_s, self.median_s + SLOW_MARGIN_S, allowed_s)
+        delays = [latency_s > self._delay_s for latency_s in latencies]
+        self._delays, self._total = sum(delays), len(delays)
+        share = self._delays / max(self._total, 1)
+        # A short baseline may have seen fewer delays than is usual.
+        self._leak = max(TAIL_FACTOR * share, share_bounds(self._delays, self._total)[1])
+        # One stall delays all concurrent requests, so the bucket must hold such a cluster.
+        level, peak = 0.0, 1.0
+        for is_delay in delays:
+            level = max(0.0, level - self._leak) + is_delay
+            peak = max(peak, level)
+        self._capacity = TAIL_FACTOR * peak
+        self._level = 0.0
+
+    def observe(self, latency_s: float) -> bool:
+        """Count the next response after the faults, and return whether the response is slow."""
+        level = max(0.0, self._level - self._leak) + (latency_s > self._delay_s)
+        self._level = min(level, self._capacity)
+        return latency_s > self.slow_s or level > self._capacity
+
+    def is_certainly_exceeded(self, samples: Iterable[Sample]) -> bool:
+        """Return whether the samples exceed a limit more often than chance explains.
+
+        With a heavy tail, a few responses exceed the baseline's maximum although nothing changed.
+        """
+        latencies = [each.latency_s for each in samples if each.is_timed]
+        for limit_s, count_before in ((self.slow_s, 0), (self._delay_s, self._delays)):
+            count = sum(latency_s > limit_s for latency_s in latencies)
+            if chance_of(count, len(latencies), count_before, self._total) < CHANCE_MAX:
+                return True
+        return False
+
+
 class RequestStability(Stability):
     """Compares the errors and the latency of requests with those of the baseline.
 
@@ -195,14 +253,12 @@ class RequestStability(Stability):
         self._tolerated_share = min(allowed_share, TOLERATED_SHARE_MAX)
         if self._baseline[0]:
             self._tolerated_share = max(self._tolerated_share, share_bounds(*self._baseline)[1])
-        timed = [s.ended_s - s.begun_s for s in baseline if s.is_timed]
-        self._slowest_before_s = slowest_s = max(timed, default=math.inf)
-        # A multiple of the maximum would let one stall in the baseline hide a lasting slowdown.
-        usual_s = percentile(timed, 90)
-        self._slow_s = max(SLOW_FACTOR * usual_s, slowest_s + SLOW_MARGIN_S, allowed_latency_s)
+        self._limits = LatencyLimits(baseline, allowed_latency_s)
         self._error_level = self._slow_level_s = 0.0
         self._leaked_s = self._slow_until_s = window.faults_end_s
         self._recent: deque[Sample] = deque()
+        self._slow: set[Sample] = set()
+        """The recent samples that were slow."""
         self._has_succeeded = False
         self._outage_s, self._outage_failures = math.inf, 0
         """The start and the size of the current series of failures."""
@@ -222,7 +278,7 @@ class RequestStability(Stability):
         if self.since_s > self.deadline_s:  # Each further sample makes the comparison surer.
             oldest_s = -math.inf
         while len(self._recent) > _RECENT_MIN and self._recent[0].ended_s < oldest_s:
-            self._recent.popleft()
+            self._slow.discard(self._recent.popleft())
         has_errors, is_slow = self._add_error(sample), self._add_latency(sample)
         if has_errors or is_slow:
             self.disturb(sample.ended_s, is_relapse=self._has_succeeded)
@@ -252,17 +308,15 @@ class RequestStability(Stability):
         leaked_s = SLOW_SHARE * max(0.0, sample.ended_s - self._leaked_s)
         self._leaked_s = max(self._leaked_s, sample.ended_s)
         level_s = max(0.0, self._slow_level_s - leaked_s)
-        if self._is_slow(sample):  # The time of concurrent requests counts once.
+        # Timeouts count too: a client that hangs sends few requests, so its errors weigh little.
+        is_comparable = sample.is_timed and sample.begun_s >= self.window.faults_end_s
+        if is_comparable and self._limits.observe(sample.latency_s):
+            self._slow.add(sample)
+            # The time of concurrent requests counts once.
             level_s += max(0.0, sample.ended_s - max(sample.begun_s, self._slow_until_s))
             self._slow_until_s = max(self._slow_until_s, sample.ended_s)
         self._slow_level_s = min(level_s, SLOW_BURST_S)
         return level_s > SLOW_BURST_S
-
-    def _is_slow(self, sample: Sample) -> bool:
-        # Timeouts count too: a client that hangs sends few requests, so its errors weigh little.
-        is_comparable = sample.is_timed and sample.begun_s >= self.window.faults_end_s
-        is_late = sample.ended_s - sample.begun_s > self._slow_s
-        return is_comparable and is_late
 
     def update(self, now_s: float) -> None:
         if self._is_down(now_s):
@@ -286,7 +340,7 @@ class RequestStability(Stability):
         recent = self._recent
         span_s = max(recent[-1].ended_s - recent[0].begun_s, 0.001) if recent else 0.001
         problems = Counter(each.problem for each in recent if each.problem)
-        slow = [each for each in recent if self._is_slow(each)]
+        slow = [each for each in recent if each in self._slow]
         period = f"in the last {span_s:.0f} s"
         if problems:
             [(problem, _)] = problems.most_common(1)
@@ -299,13 +353,16 @@ class RequestStability(Stability):
         else:
             text = f"a disturbance ended {self._late_s - self.deadline_s:.1f} s after the deadline"
         if slow:
-            slowest_s = max(each.ended_s - each.begun_s for each in slow)
+            slowest_s = max(each.latency_s for each in slow)
             counts = f"{len(slow):,} of {len(recent):,} {self._noun}s were slow {period}"
-            usual = f"at most {self._slowest_before_s:.2g} s before the faults"
+            limits = self._limits
+            usual = f"at most {limits.maximum_s:.2g} s before the faults"
+            usual += f", with a median of {limits.median_s:.2g} s"
             slowness = f"{counts}: they took up to {slowest_s:.2g} s, and {usual}"
             text = text if problems else slowness
-            if len(slow) >= SUCCESSES and _covered_s(slow) > span_s / 2:
-                self.give_up("failed", slowness, slowest_s / self._slow_s)
+            is_lasting = len(slow) >= SUCCESSES and _covered_s(slow) > span_s / 2
+            if is_lasting and limits.is_certainly_exceeded(recent):
+                self.give_up("failed", slowness, max(1.0, slowest_s / limits.slow_s))
         has_watched = self.watched_until_s >= self._late_s + self.window.length_s
         if has_watched and self._late_samples > SUCCESSES:
             advice = "raise objectives.stableFor or objectives.recovery, or set successPercent"

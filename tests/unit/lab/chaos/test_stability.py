@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -33,15 +34,63 @@ def test_rare_failures_do_not_pass_in_a_lucky_gap() -> None:
     assert "this may be chance" in part.problem
 
 
-@pytest.mark.parametrize(("latency_s", "state"), [(2.5, "failed"), (1.0, "stable")])
-def test_a_stall_in_the_baseline_does_not_hide_a_slowdown(latency_s: float, state: str) -> None:
-    baseline = [Sample(-2, -1.15), *[Sample(-1, -0.98)] * 42]
-    part = RequestStability(WINDOW, baseline, noun="probe", timeout_s=5)
+def watch_latency(before: list[float], after: list[float], clients: int = 1) -> RequestStability:
+    """Repeat the latencies `after` in clients that stall together, until there is a decision."""
+    baseline = [Sample(begun_s - 100, ended_s - 100) for begun_s, ended_s in paced(before)]
+    part = RequestStability(WINDOW, baseline * clients, noun="probe", timeout_s=5)
+    for begun_s, ended_s in paced(itertools.cycle(after)):
+        for _ in range(clients):
+            part.add(Sample(begun_s, ended_s))
+        part.watched_until_s = ended_s
+        if stability.conclude([part], ended_s) is not None:
+            break
+    return part
+
+
+def paced(latencies: Iterable[float]) -> Iterator[tuple[float, float]]:
+    """Yield the start and the end of consecutive requests, at most ten per second."""
     now_s = 0.0
-    while stability.conclude([part], now_s) is None:
-        part.add(Sample(now_s, now_s + latency_s))
-        part.watched_until_s = now_s = now_s + latency_s
-    assert part.state == state
+    for latency_s in latencies:
+        yield now_s, now_s + latency_s
+        now_s += max(latency_s, 0.1)
+
+
+@pytest.mark.parametrize("clients", [1, 64])
+@pytest.mark.parametrize("stall_s", [0.85, 2.2, 4])
+@pytest.mark.parametrize("latency_s", [0.6, 1, 2.5])
+def test_a_stall_in_the_baseline_does_not_hide_a_slowdown(
+    latency_s: float, stall_s: float, clients: int
+) -> None:
+    part = watch_latency([stall_s, *[0.02] * 42], [latency_s], clients)
+    assert part.state == "failed"
+    assert part.problem.endswith(f"{stall_s} s before the faults, with a median of 0.02 s")
+    assert part.excess >= 1
+
+
+def test_a_stall_in_the_baseline_does_not_hide_one_slow_replica() -> None:
+    assert watch_latency([0.85, *[0.02] * 42], [2.5, *[0.02] * 5]).state == "failed"
+
+
+@pytest.mark.parametrize("clients", [1, 64])
+@pytest.mark.parametrize(
+    "latencies",
+    [
+        pytest.param([4, *[0.02] * 20], id="long stalls fill most of the time"),
+        pytest.param([*[1] * 6, *[0.02] * 40], id="delays come in clusters"),
+        pytest.param([2, 0.02, 0.02], id="each third request is expensive"),
+    ],
+)
+def test_delays_like_those_of_the_baseline_do_not_disturb(
+    latencies: list[float], clients: int
+) -> None:
+    part = watch_latency(latencies, latencies, clients)
+    assert (part.state, part.since_s) == ("stable", 0)
+
+
+def test_a_tail_that_the_baseline_may_have_missed_is_undecided() -> None:
+    part = watch_latency([0.02] * 10, [4, *[0.02] * 5])
+    assert part.state == "unknown"
+    assert "this may be chance" in part.problem
 
 
 def test_a_short_baseline_cannot_show_that_errors_are_new() -> None:
@@ -263,7 +312,7 @@ def test_lasting_slowness_fails_with_its_factor() -> None:
     assert (state_of(part), part.excess) == ("failed", 4)
     assert part.problem == (
         "5 of 5 probes were slow in the last 16 s: "
-        "they took up to 3 s, and at most 0.25 s before the faults"
+        "they took up to 3 s, and at most 0.25 s before the faults, with a median of 0.25 s"
     )
 
 
