@@ -8,10 +8,11 @@ no I/O.
 
 from __future__ import annotations
 
+import itertools
 import math
 import re
 from collections import Counter, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -27,14 +28,15 @@ TOLERATED_SHARE_MAX = 0.1
 SLOW_FACTOR, SLOW_MARGIN_S = 3.0, 0.5
 """A slow response exceeds the baseline's latency by this factor and by this margin."""
 TAIL_FACTOR = 2
-"""A short baseline misses part of the tail: delays may be this much longer and more frequent."""
+"""A short baseline misses part of the tail, so there may be this many times more outliers."""
 SLOW_SHARE, SLOW_BURST_S = 1 / 3, 3.0
 """Slow responses may fill this share of the time, plus one stall of this length."""
 LAST_RESPONSE_S = 5.0
 """How long a failing application gets after the deadline, for the request that is in progress."""
 CHANCE_MAX = 0.005
-"""More errors or delays than before fail a run only if chance explains them this rarely."""
+"""More errors or outliers than before fail a run only if chance explains them this rarely."""
 _RECENT_MIN = 20
+_PAUSE_MAX_S = 1.0
 _SIGMAS = 2.5
 _UNAVAILABLE = re.compile(
     r"no response|no result|no address|timed? ?out|refused|reset|unreachable|no route|closed|"
@@ -176,56 +178,105 @@ def chance_of(failures: int, total: int, failures_before: int, total_before: int
     )
 
 
-class LatencyLimits:
-    """Decides which responses are slow, compared with the baseline.
+class _BusyTime:
+    """Measures the time in which requests were in progress. Concurrent requests count once."""
 
-    A response far above the baseline's whole range is always slow. That limit alone would let one
-    stall in the baseline hide a lasting slowdown. So a response far above the median, called a
-    delay, is also slow if delays have become clearly more frequent. A leaky bucket measures that.
+    def __init__(self) -> None:
+        self._until_s = -math.inf
+
+    def add(self, sample: Sample) -> float:
+        """Return the time that the sample adds to the earlier samples."""
+        added_s = max(0.0, sample.ended_s - max(sample.begun_s, self._until_s))
+        self._until_s = max(self._until_s, sample.ended_s)
+        return added_s
+
+
+class _OutlierTime:
+    """Divides time into the steps of an `_Allowance`, one for each response."""
+
+    def __init__(self, outlier_s: float) -> None:
+        self._outlier_s = outlier_s
+        self._outliers = _BusyTime()
+        self._last_end_s = math.inf
+
+    def step(self, sample: Sample) -> tuple[float, float]:
+        """Return the time since the previous response, and the time that an outlier adds."""
+        # A long pause is no evidence of quick responses. The baseline's parts have such pauses.
+        pause_start_s = sample.begun_s - _PAUSE_MAX_S
+        is_continued = pause_start_s <= self._last_end_s <= sample.ended_s
+        interval_s = sample.ended_s - self._last_end_s if is_continued else sample.latency_s
+        self._last_end_s = sample.ended_s
+        is_outlier = sample.latency_s > self._outlier_s
+        return interval_s, self._outliers.add(sample) if is_outlier else 0.0
+
+
+class _Allowance:
+    """A leaky bucket that tolerates somewhat more than the baseline needed.
+
+    Each step has the size of an interval, and the amount that the interval adds.
     """
 
-    def __init__(self, baseline: Sequence[Sample], allowed_s: float) -> None:
-        in_order = sorted(baseline, key=lambda each: each.ended_s)
-        latencies = [each.latency_s for each in in_order if each.is_timed]
-        self.median_s = percentile(latencies, 50)
-        self.maximum_s = max(latencies, default=math.inf)
-        self.slow_s = max(
-            SLOW_FACTOR * percentile(latencies, 90),
-            TAIL_FACTOR * self.maximum_s,
-            self.maximum_s + SLOW_MARGIN_S,
-            allowed_s,
-        )
-        self._delay_s = max(SLOW_FACTOR * self.median_s, self.median_s + SLOW_MARGIN_S, allowed_s)
-        delays = [latency_s > self._delay_s for latency_s in latencies]
-        self._delays, self._total = sum(delays), len(delays)
-        share = self._delays / max(self._total, 1)
-        # A short baseline may have seen fewer delays than is usual.
-        self._leak = max(TAIL_FACTOR * share, share_bounds(self._delays, self._total)[1])
-        # One stall delays all concurrent requests, so the bucket must hold such a cluster.
+    def __init__(self, baseline: Sequence[tuple[float, float]], leak_min: float) -> None:
+        total = sum(interval for interval, _ in baseline)
+        self.usual_share = sum(amount for _, amount in baseline) / total if total else 0.0
+        self._leak = max(TAIL_FACTOR * self.usual_share, leak_min)
         level, peak = 0.0, 1.0
-        for is_delay in delays:
-            level = max(0.0, level - self._leak) + is_delay
+        for interval, amount in baseline:
+            level = max(0.0, level - self._leak * interval) + amount
             peak = max(peak, level)
         self._capacity = TAIL_FACTOR * peak
         self._level = 0.0
 
-    def observe(self, latency_s: float) -> bool:
-        """Count the next response after the faults, and return whether the response is slow."""
-        level = max(0.0, self._level - self._leak) + (latency_s > self._delay_s)
+    def add(self, interval: float, amount: float) -> bool:
+        """Add a step, and return whether the bucket overflows."""
+        level = max(0.0, self._level - self._leak * interval) + amount
         self._level = min(level, self._capacity)
-        return latency_s > self.slow_s or level > self._capacity
+        return level > self._capacity
 
-    def is_certainly_exceeded(self, samples: Iterable[Sample]) -> bool:
-        """Return whether the samples exceed a limit more often than chance explains.
 
-        With a heavy tail, a few responses exceed the baseline's maximum although nothing changed.
-        """
-        latencies = [each.latency_s for each in samples if each.is_timed]
-        for limit_s, count_before in ((self.slow_s, 0), (self._delay_s, self._delays)):
-            count = sum(latency_s > limit_s for latency_s in latencies)
-            if chance_of(count, len(latencies), count_before, self._total) < CHANCE_MAX:
-                return True
-        return False
+class LatencyLimits:
+    """Decides which responses are slow, compared with the baseline.
+
+    A response far above the baseline's maximum is always slow. That limit alone would let one stall
+    in the baseline hide a lasting slowdown. So a response far above the median, called an outlier,
+    is also slow if there are clearly more outliers than in the baseline. Their number misses a slow
+    replica, whose clients send few requests. Their time misses a slowdown among many clients, of
+    which some always waited. So both are measured.
+    """
+
+    def __init__(self, baseline: Sequence[Sample], allowed_s: float) -> None:
+        samples = sorted((each for each in baseline if each.is_timed), key=lambda s: s.ended_s)
+        latencies = [each.latency_s for each in samples]
+        self.maximum_s = max(latencies, default=math.inf)
+        median_s = percentile(latencies, 50) if samples else math.inf
+        self.slow_s = max(SLOW_FACTOR * self.maximum_s, self.maximum_s + SLOW_MARGIN_S, allowed_s)
+        self.outlier_s = max(SLOW_FACTOR * median_s, median_s + SLOW_MARGIN_S, allowed_s)
+        are_outliers = [latency_s > self.outlier_s for latency_s in latencies]
+        self.baseline = sum(are_outliers), len(samples)
+        """The number of outliers in the baseline, and the number of samples."""
+        # A baseline with few samples may have seen fewer outliers than is usual.
+        plausible_share = share_bounds(*self.baseline)[1]
+        self._by_number = _Allowance([(1, each) for each in are_outliers], plausible_share)
+        # The baseline may use another clock, so it shares no state with the later samples.
+        time_before = _OutlierTime(self.outlier_s)
+        self._by_time = _Allowance([time_before.step(each) for each in samples], SLOW_SHARE)
+        self._time = _OutlierTime(self.outlier_s)
+        self.is_coarse = self._by_time.usual_share > SLOW_SHARE
+        """Whether outliers filled so much of the baseline that they can hide a slowdown."""
+
+    def observe(self, sample: Sample) -> bool:
+        """Count the next response after the faults, and return whether the response is slow."""
+        is_too_many = self._by_number.add(1, sample.latency_s > self.outlier_s)
+        is_too_long = self._by_time.add(*self._time.step(sample))
+        return sample.latency_s > self.slow_s or is_too_many or is_too_long
+
+    def chance_of(self, outliers: Sequence[Sample], total: int) -> float:
+        """Return the probability of this many outliers in `total` samples if nothing has changed."""
+        # One stall hits all concurrent requests, so those count as one observation.
+        size = max(1, _concurrency(outliers))
+        outliers_before, total_before = (math.ceil(count / size) for count in self.baseline)
+        count = len(outliers) // size
+        return chance_of(count, math.ceil(total / size), outliers_before, total_before)
 
 
 class RequestStability(Stability):
@@ -255,7 +306,8 @@ class RequestStability(Stability):
             self._tolerated_share = max(self._tolerated_share, share_bounds(*self._baseline)[1])
         self._limits = LatencyLimits(baseline, allowed_latency_s)
         self._error_level = self._slow_level_s = 0.0
-        self._leaked_s = self._slow_until_s = window.faults_end_s
+        self._leaked_s = window.faults_end_s
+        self._slow_time = _BusyTime()
         self._recent: deque[Sample] = deque()
         self._slow: set[Sample] = set()
         """The recent samples that were slow."""
@@ -310,11 +362,9 @@ class RequestStability(Stability):
         level_s = max(0.0, self._slow_level_s - leaked_s)
         # Timeouts count too: a client that hangs sends few requests, so its errors weigh little.
         is_comparable = sample.is_timed and sample.begun_s >= self.window.faults_end_s
-        if is_comparable and self._limits.observe(sample.latency_s):
+        if is_comparable and self._limits.observe(sample):
             self._slow.add(sample)
-            # The time of concurrent requests counts once.
-            level_s += max(0.0, sample.ended_s - max(sample.begun_s, self._slow_until_s))
-            self._slow_until_s = max(self._slow_until_s, sample.ended_s)
+            level_s += self._slow_time.add(sample)
         self._slow_level_s = min(level_s, SLOW_BURST_S)
         return level_s > SLOW_BURST_S
 
@@ -353,20 +403,36 @@ class RequestStability(Stability):
         else:
             text = f"a disturbance ended {self._late_s - self.deadline_s:.1f} s after the deadline"
         if slow:
-            slowest_s = max(each.latency_s for each in slow)
-            counts = f"{len(slow):,} of {len(recent):,} {self._noun}s were slow {period}"
-            limits = self._limits
-            usual = f"at most {limits.maximum_s:.2g} s before the faults"
-            usual += f", with a median of {limits.median_s:.2g} s"
-            slowness = f"{counts}: they took up to {slowest_s:.2g} s, and {usual}"
+            slowness = self._judge_latency(slow, span_s)
             text = text if problems else slowness
-            is_lasting = len(slow) >= SUCCESSES and _covered_s(slow) > span_s / 2
-            if is_lasting and limits.is_certainly_exceeded(recent):
-                self.give_up("failed", slowness, max(1.0, slowest_s / limits.slow_s))
         has_watched = self.watched_until_s >= self._late_s + self.window.length_s
         if has_watched and self._late_samples > SUCCESSES:
-            advice = "raise objectives.stableFor or objectives.recovery, or set successPercent"
+            advice = "raise objectives.stableFor or objectives.recovery"
+            if problems or not slow:
+                advice += ", or set successPercent"
             self.give_up("unknown", f"{text}; this may be chance, so {advice}")
+
+    def _judge_latency(self, slow: Sequence[Sample], span_s: float) -> str:
+        """Fail if the recent samples are certainly slower than the baseline, and describe them."""
+        limits = self._limits
+        timed = [each for each in self._recent if each.is_timed]
+        slowest_s = max(each.latency_s for each in slow)
+        period = f"in the last {span_s:.0f} s"
+        far = [each for each in slow if each.latency_s > limits.slow_s]
+        if len(far) == len(slow) or _is_lasting(far, span_s):
+            counts = f"{len(far):,} of {len(self._recent):,} {self._noun}s were slow {period}"
+            usual = f"at most {limits.maximum_s:.2g} s before the faults"
+            text = f"{counts}: they took up to {slowest_s:.2g} s, and {usual}"
+            if _is_lasting(far, span_s):
+                self.give_up("failed", text, slowest_s / limits.slow_s)
+            return text
+        outliers = [each for each in timed if each.latency_s > limits.outlier_s]
+        counts = f"{len(outliers):,} of {len(timed):,} {self._noun}s were slow {period}"
+        usual = "{:,} of {:,} before the faults".format(*limits.baseline)
+        text = f"{counts}, and {usual}: they took more than {limits.outlier_s:.2g} s"
+        if _is_lasting(slow, span_s) and limits.chance_of(outliers, len(timed)) < CHANCE_MAX:
+            self.give_up("failed", text, slowest_s / limits.outlier_s)
+        return text
 
     def _describe_baseline(self) -> str:
         failures, total = self._baseline
@@ -374,13 +440,22 @@ class RequestStability(Stability):
 
     def _evidence(self) -> str:
         counts = f"{self._failures:,} of {self._failures + self._successes:,} {self._noun}s failed"
-        return f"{super()._evidence()} ({counts}, and {self._describe_baseline()})"
+        evidence = f"{super()._evidence()} ({counts}, and {self._describe_baseline()})"
+        if self._limits.is_coarse:
+            evidence += (
+                f"; slow {self._noun}s before the faults may hide a slowdown to less than "
+                f"{self._limits.slow_s:.3g} s"
+            )
+        return evidence
 
 
-def _covered_s(samples: Sequence[Sample]) -> float:
-    """Return for how long at least one of the samples was in progress."""
-    covered_s, until_s = 0.0, -math.inf
-    for sample in sorted(samples):
-        covered_s += max(0.0, sample.ended_s - max(sample.begun_s, until_s))
-        until_s = max(until_s, sample.ended_s)
-    return covered_s
+def _is_lasting(samples: Sequence[Sample], span_s: float) -> bool:
+    """Return whether several samples were in progress for more than half of the time."""
+    busy = _BusyTime()
+    return len(samples) >= SUCCESSES and sum(map(busy.add, sorted(samples))) > span_s / 2
+
+
+def _concurrency(samples: Sequence[Sample]) -> int:
+    """Return the highest number of samples that were in progress at the same time."""
+    changes = [(each.begun_s, 1) for each in samples] + [(each.ended_s, -1) for each in samples]
+    return max(itertools.accumulate(change for _, change in sorted(changes)), default=0)

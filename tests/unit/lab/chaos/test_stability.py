@@ -63,12 +63,13 @@ def test_a_stall_in_the_baseline_does_not_hide_a_slowdown(
 ) -> None:
     part = watch_latency([stall_s, *[0.02] * 42], [latency_s], clients)
     assert part.state == "failed"
-    assert part.problem.endswith(f"{stall_s} s before the faults, with a median of 0.02 s")
-    assert part.excess >= 1
+    before = f"and {clients:,} of {43 * clients:,} before the faults"
+    assert part.problem.endswith(f"{before}: they took more than 0.52 s")
+    assert part.excess == pytest.approx(latency_s / 0.52)
 
 
 def test_a_stall_in_the_baseline_does_not_hide_one_slow_replica() -> None:
-    assert watch_latency([0.85, *[0.02] * 42], [2.5, *[0.02] * 5]).state == "failed"
+    assert watch_latency([0.85, *[0.02] * 42], [2.5, 0.02, 0.02]).state == "failed"
 
 
 @pytest.mark.parametrize("clients", [1, 64])
@@ -87,10 +88,62 @@ def test_delays_like_those_of_the_baseline_do_not_disturb(
     assert (part.state, part.since_s) == ("stable", 0)
 
 
-def test_a_tail_that_the_baseline_may_have_missed_is_undecided() -> None:
-    part = watch_latency([0.02] * 10, [4, *[0.02] * 5])
+@pytest.mark.parametrize("clients", [1, 3, 64])
+def test_a_tail_that_the_baseline_may_have_missed_is_undecided(clients: int) -> None:
+    part = watch_latency([1, *[0.02] * 30], [2.5, *[0.02] * 5], clients)
     assert part.state == "unknown"
-    assert "this may be chance" in part.problem
+    assert part.problem.endswith("raise objectives.stableFor or objectives.recovery")
+
+
+@pytest.mark.parametrize(
+    ("stall_s", "latency_s", "state"),
+    [(0.02, 1, "failed"), (0.02, 4, "failed"), (0.85, 1.5, "unknown"), (0.85, 2.5, "unknown")],
+)
+def test_quick_clients_do_not_hide_the_client_of_a_slow_replica(
+    stall_s: float, latency_s: float, state: str
+) -> None:
+    baseline = [Sample(*times) for times in paced([stall_s, *[0.02] * 42])] * 6
+    quick = [Sample(*times) for times in paced([0.02] * 900)] * 5
+    slow = [Sample(*times) for times in paced([latency_s] * 90)]
+    part = RequestStability(WINDOW, baseline, noun="operation", timeout_s=5)
+    for sample in sorted(quick + slow, key=lambda each: each.ended_s):
+        part.add(sample)
+        part.watched_until_s = sample.ended_s
+        if stability.conclude([part], sample.ended_s) is not None:
+            break
+    assert part.state == state
+
+
+@pytest.mark.parametrize(("stall_s", "warns"), [(1, False), (4, True)])
+def test_a_pass_says_if_a_slow_baseline_may_hide_a_slowdown(stall_s: float, warns: bool) -> None:
+    latencies = [stall_s, *[0.02] * 40]
+    summary = watch_latency(latencies, latencies).record()["summary"]
+    assert summary.endswith("may hide a slowdown to less than 12 s") == warns
+
+
+def count_slow(before: list[float], after: list[float], allowed_s: float = 0) -> int:
+    """Return how many responses are slow. The baseline's parts have clocks of their own."""
+    baseline = [Sample(*times) for times in paced(before)]
+    baseline.append(Sample(1e6, 1e6 + 0.02))
+    limits = stability.LatencyLimits(baseline, allowed_s)
+    return sum(limits.observe(Sample(*times)) for times in paced(after))
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "allowed_s"),
+    [
+        pytest.param(
+            [0.6, *[0.02] * 9] * 50, [0.6, *[0.02] * 5] * 50, 0, id="nearly twice as many"
+        ),
+        pytest.param([0.5, *[0.02] * 49], [0.6, *[0.02] * 19] * 50, 0, id="a short baseline"),
+        pytest.param([2, *[0.02] * 49], [1] * 50, 1, id="within the check's limit"),
+    ],
+)
+def test_some_more_outliers_than_in_the_baseline_are_not_slow(
+    before: list[float], after: list[float], allowed_s: float
+) -> None:
+    assert count_slow(before, after, allowed_s) == 0
+    assert count_slow(before, [1.1] * 50, allowed_s) > 40
 
 
 def test_a_short_baseline_cannot_show_that_errors_are_new() -> None:
@@ -312,7 +365,7 @@ def test_lasting_slowness_fails_with_its_factor() -> None:
     assert (state_of(part), part.excess) == ("failed", 4)
     assert part.problem == (
         "5 of 5 probes were slow in the last 16 s: "
-        "they took up to 3 s, and at most 0.25 s before the faults, with a median of 0.25 s"
+        "they took up to 3 s, and at most 0.25 s before the faults"
     )
 
 
