@@ -37,6 +37,7 @@ CHANCE_MAX = 0.005
 """More errors or outliers than before fail a run only if chance explains them this rarely."""
 _RECENT_MIN = 20
 _PAUSE_MAX_S = 1.0
+_PERIODS_MAX = 1000
 _SIGMAS = 2.5
 _UNAVAILABLE = re.compile(
     r"no response|no result|no address|timed? ?out|refused|reset|unreachable|no route|closed|"
@@ -182,13 +183,38 @@ class _BusyTime:
     """Measures the time in which requests were in progress. Concurrent requests count once."""
 
     def __init__(self) -> None:
-        self._until_s = -math.inf
+        self._periods: deque[tuple[float, float]] = deque(maxlen=_PERIODS_MAX)
+        """The latest busy periods, which do not overlap."""
 
     def add(self, sample: Sample) -> float:
-        """Return the time that the sample adds to the earlier samples."""
-        added_s = max(0.0, sample.ended_s - max(sample.begun_s, self._until_s))
-        self._until_s = max(self._until_s, sample.ended_s)
-        return added_s
+        """Return the time that the sample adds. Add samples in the order in which they ended."""
+        start_s, end_s, known_s = sample.begun_s, sample.ended_s, 0.0
+        while self._periods and self._periods[-1][1] >= sample.begun_s:
+            from_s, until_s = self._periods.pop()
+            known_s += until_s - from_s
+            start_s = min(start_s, from_s)
+            end_s = max(end_s, until_s)
+        self._periods.append((start_s, end_s))
+        return min(end_s - start_s - known_s, sample.latency_s)
+
+
+class _SlowTime:
+    """A leaky bucket for the time in which slow requests were in progress."""
+
+    def __init__(self, start_s: float) -> None:
+        self._leaked_s = start_s
+        self._level_s = 0.0
+        self._busy = _BusyTime()
+
+    def add(self, sample: Sample, *, is_slow: bool) -> bool:
+        """Add a sample, and return whether the bucket overflows."""
+        leaked_s = SLOW_SHARE * max(0.0, sample.ended_s - self._leaked_s)
+        self._leaked_s = max(self._leaked_s, sample.ended_s)
+        level_s = max(0.0, self._level_s - leaked_s)
+        if is_slow:
+            level_s += self._busy.add(sample)
+        self._level_s = min(level_s, SLOW_BURST_S)
+        return level_s > SLOW_BURST_S
 
 
 class _OutlierTime:
@@ -239,9 +265,9 @@ class LatencyLimits:
 
     A response far above the baseline's maximum is always slow. That limit alone would let one stall
     in the baseline hide a lasting slowdown. So a response far above the median, called an outlier,
-    is also slow if there are clearly more outliers than in the baseline. Their number misses a slow
-    replica, whose clients send few requests. Their time misses a slowdown among many clients, of
-    which some always waited. So both are measured.
+    is also slow if there are clearly more outliers than in the baseline. Counting outliers misses a
+    slow replica, whose clients send few requests. Measuring their time misses a slowdown among many
+    clients, of which some always waited. So this class does both.
     """
 
     def __init__(self, baseline: Sequence[Sample], allowed_s: float) -> None:
@@ -271,7 +297,7 @@ class LatencyLimits:
         return sample.latency_s > self.slow_s or is_too_many or is_too_long
 
     def chance_of(self, outliers: Sequence[Sample], total: int) -> float:
-        """Return the probability of this many outliers in `total` samples if nothing has changed."""
+        """Return the probability of this many outliers among `total` if nothing has changed."""
         # One stall hits all concurrent requests, so those count as one observation.
         size = max(1, _concurrency(outliers))
         outliers_before, total_before = (math.ceil(count / size) for count in self.baseline)
@@ -305,9 +331,14 @@ class RequestStability(Stability):
         if self._baseline[0]:
             self._tolerated_share = max(self._tolerated_share, share_bounds(*self._baseline)[1])
         self._limits = LatencyLimits(baseline, allowed_latency_s)
-        self._error_level = self._slow_level_s = 0.0
-        self._leaked_s = window.faults_end_s
-        self._slow_time = _BusyTime()
+        self._error_level = 0.0
+        self._slow_time = _SlowTime(window.faults_end_s)
+        self._far_time = _SlowTime(window.faults_end_s)
+        """Counts only the responses far above the baseline's maximum."""
+        self._without_outliers = Stability(window)
+        """The same search, which only errors and responses far above the maximum disturb."""
+        self._is_prolonged = False
+        """Whether only outliers have kept a window from completing."""
         self._recent: deque[Sample] = deque()
         self._slow: set[Sample] = set()
         """The recent samples that were slow."""
@@ -331,7 +362,10 @@ class RequestStability(Stability):
             oldest_s = -math.inf
         while len(self._recent) > _RECENT_MIN and self._recent[0].ended_s < oldest_s:
             self._slow.discard(self._recent.popleft())
-        has_errors, is_slow = self._add_error(sample), self._add_latency(sample)
+        has_errors = self._add_error(sample)
+        is_slow, is_far_slower = self._add_latency(sample)
+        if has_errors or is_far_slower:
+            self._without_outliers.disturb(sample.ended_s, is_relapse=self._has_succeeded)
         if has_errors or is_slow:
             self.disturb(sample.ended_s, is_relapse=self._has_succeeded)
             self._failures = self._successes = 0
@@ -343,6 +377,9 @@ class RequestStability(Stability):
             self._outage_failures += 1
         else:
             self._has_succeeded, self._outage_s, self._outage_failures = True, math.inf, 0
+        self._without_outliers.watched_until_s = sample.ended_s
+        if self._without_outliers.is_complete and self.since_s > self._without_outliers.since_s:
+            self._is_prolonged = True
         if self.since_s > self.deadline_s:
             self._late_s = min(self._late_s, self.since_s)
             self._late_samples += 1
@@ -356,17 +393,17 @@ class RequestStability(Stability):
         self._error_level = min(level, capacity)
         return level > capacity
 
-    def _add_latency(self, sample: Sample) -> bool:
-        leaked_s = SLOW_SHARE * max(0.0, sample.ended_s - self._leaked_s)
-        self._leaked_s = max(self._leaked_s, sample.ended_s)
-        level_s = max(0.0, self._slow_level_s - leaked_s)
+    def _add_latency(self, sample: Sample) -> tuple[bool, bool]:
+        """Return whether slow responses disturb, and whether those above the maximum do alone."""
         # Timeouts count too: a client that hangs sends few requests, so its errors weigh little.
         is_comparable = sample.is_timed and sample.begun_s >= self.window.faults_end_s
-        if is_comparable and self._limits.observe(sample):
+        is_slow = is_comparable and self._limits.observe(sample)
+        if is_slow:
             self._slow.add(sample)
-            level_s += self._slow_time.add(sample)
-        self._slow_level_s = min(level_s, SLOW_BURST_S)
-        return level_s > SLOW_BURST_S
+        is_far = is_slow and sample.latency_s > self._limits.slow_s
+        has_slow = self._slow_time.add(sample, is_slow=is_slow)
+        has_far = self._far_time.add(sample, is_slow=is_far)
+        return has_slow or has_far, has_far
 
     def update(self, now_s: float) -> None:
         if self._is_down(now_s):
@@ -419,11 +456,13 @@ class RequestStability(Stability):
         slowest_s = max(each.latency_s for each in slow)
         period = f"in the last {span_s:.0f} s"
         far = [each for each in slow if each.latency_s > limits.slow_s]
-        if len(far) == len(slow) or _is_lasting(far, span_s):
+        # A longer search meets more of an unchanged tail, so it needs the test for chance.
+        is_clear = _is_lasting(far, span_s) and not self._is_prolonged
+        if is_clear or (len(far) == len(slow) and not self._is_prolonged):
             counts = f"{len(far):,} of {len(self._recent):,} {self._noun}s were slow {period}"
             usual = f"at most {limits.maximum_s:.2g} s before the faults"
             text = f"{counts}: they took up to {slowest_s:.2g} s, and {usual}"
-            if _is_lasting(far, span_s):
+            if is_clear:
                 self.give_up("failed", text, slowest_s / limits.slow_s)
             return text
         outliers = [each for each in timed if each.latency_s > limits.outlier_s]
@@ -442,17 +481,16 @@ class RequestStability(Stability):
         counts = f"{self._failures:,} of {self._failures + self._successes:,} {self._noun}s failed"
         evidence = f"{super()._evidence()} ({counts}, and {self._describe_baseline()})"
         if self._limits.is_coarse:
-            evidence += (
-                f"; slow {self._noun}s before the faults may hide a slowdown to less than "
-                f"{self._limits.slow_s:.3g} s"
-            )
+            blind_spot = f"latencies below {self._limits.slow_s:.3g} s may go unnoticed"
+            evidence += f"; the baseline had slow {self._noun}s, so {blind_spot}"
         return evidence
 
 
 def _is_lasting(samples: Sequence[Sample], span_s: float) -> bool:
     """Return whether several samples were in progress for more than half of the time."""
     busy = _BusyTime()
-    return len(samples) >= SUCCESSES and sum(map(busy.add, sorted(samples))) > span_s / 2
+    busy_s = sum(busy.add(each) for each in samples)
+    return len(samples) >= SUCCESSES and busy_s > span_s / 2
 
 
 def _concurrency(samples: Sequence[Sample]) -> int:

@@ -47,6 +47,16 @@ def watch_latency(before: list[float], after: list[float], clients: int = 1) -> 
     return part
 
 
+def decide(part: RequestStability, samples: list[Sample]) -> str:
+    """Add the samples of several clients until there is a decision."""
+    for sample in sorted(samples, key=lambda each: each.ended_s):
+        part.add(sample)
+        part.watched_until_s = sample.ended_s
+        if stability.conclude([part], sample.ended_s) is not None:
+            break
+    return part.state
+
+
 def paced(latencies: Iterable[float]) -> Iterator[tuple[float, float]]:
     """Yield the start and the end of consecutive requests, at most ten per second."""
     now_s = 0.0
@@ -106,19 +116,43 @@ def test_quick_clients_do_not_hide_the_client_of_a_slow_replica(
     quick = [Sample(*times) for times in paced([0.02] * 900)] * 5
     slow = [Sample(*times) for times in paced([latency_s] * 90)]
     part = RequestStability(WINDOW, baseline, noun="operation", timeout_s=5)
-    for sample in sorted(quick + slow, key=lambda each: each.ended_s):
-        part.add(sample)
-        part.watched_until_s = sample.ended_s
-        if stability.conclude([part], sample.ended_s) is not None:
-            break
-    assert part.state == state
+    assert decide(part, quick + slow) == state
 
 
 @pytest.mark.parametrize(("stall_s", "warns"), [(1, False), (4, True)])
 def test_a_pass_says_if_a_slow_baseline_may_hide_a_slowdown(stall_s: float, warns: bool) -> None:
     latencies = [stall_s, *[0.02] * 40]
     summary = watch_latency(latencies, latencies).record()["summary"]
-    assert summary.endswith("may hide a slowdown to less than 12 s") == warns
+    assert summary.endswith("so latencies below 12 s may go unnoticed") == warns
+
+
+def test_usual_outliers_do_not_hide_a_hanging_client() -> None:
+    """An outlier of the other client ends just before each response of the hanging client."""
+    latencies = [*[0.02] * 70, 0.8, 0.02, 0.02]
+    baseline = [Sample(*times) for times in paced(latencies)]
+    usual = [Sample(*times) for times in paced(latencies * 10)]
+    hanging = [Sample(*times) for times in paced([8] * 10)]
+    part = RequestStability(WINDOW, baseline, noun="operation", timeout_s=5)
+    assert decide(part, usual + hanging) == "failed"
+    assert "they took up to 8 s" in part.problem
+
+
+def test_long_responses_that_only_a_prolonged_search_meets_may_be_chance() -> None:
+    outliers = [2.5, *[0.02] * 5] * 9
+    long_responses = [4, *[0.02] * 9] * 20
+    baseline = [1, *[0.02] * 30]
+    assert watch_latency(baseline, long_responses).state == "failed"
+    assert watch_latency(baseline, outliers + long_responses).state == "unknown"
+
+
+def test_a_stall_on_the_clock_of_the_baseline_does_not_hide_later_ones() -> None:
+    baseline = [
+        Sample(1e6 + begun_s, 1e6 + ended_s) for begun_s, ended_s in paced([0.85] + [0.02] * 42)
+    ]
+    limits = stability.LatencyLimits([*baseline, Sample(0, 60, is_timed=False)], 0)
+    assert limits.maximum_s == pytest.approx(0.85)
+    # Two outliers are not too many, but these fill too much time.
+    assert [limits.observe(Sample(*times)) for times in paced([1.5, 1.5])] == [False, True]
 
 
 def count_slow(before: list[float], after: list[float], allowed_s: float = 0) -> int:
