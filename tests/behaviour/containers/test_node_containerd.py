@@ -15,7 +15,7 @@ import command_checks
 import pytest
 from containerd import IMAGE, Containerd
 from dra_driver import DraDriver, allocate, claim
-from node_cluster import Cluster
+from node_cluster import Cluster, without_early_message_warning
 from node_cluster import pod as any_pod
 from patience import eventually, output_with, seconds, timeout
 from registries import PASSWORD, USER, docker_registry
@@ -90,7 +90,7 @@ def box(cluster: Cluster) -> str:
 def run(cluster: Cluster, *arguments: str, stdin: bytes = b"") -> tuple[int, bytes, bytes]:
     command = cluster.command(*arguments)
     done = subprocess.run(command, input=stdin, capture_output=True, timeout=seconds(120))
-    return done.returncode, done.stdout, done.stderr
+    return done.returncode, done.stdout, without_early_message_warning(done.stderr)
 
 
 def test_exec_streams_input_and_output(cluster: Cluster, box: str) -> None:

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 import uvloop
-from node_cluster import Cluster, pod, tasks_of_streams
+from node_cluster import Cluster, pod, tasks_of_streams, without_early_message_warning
 from patience import eventually, output_with, seconds, timeout
 
 from cluster.kubelet.streams import remote_command
@@ -54,7 +54,7 @@ class Streams:
     def run(
         self, *arguments: str, stdin: bytes | None = None, timeout_s: float = 60
     ) -> subprocess.CompletedProcess[bytes]:
-        return subprocess.run(
+        done = subprocess.run(
             self.cluster.command(*arguments),
             input=stdin,
             stdin=subprocess.DEVNULL if stdin is None else None,
@@ -62,6 +62,8 @@ class Streams:
             timeout=timeout_s,
             env=self.environment,
         )
+        done.stderr = without_early_message_warning(done.stderr)
+        return done
 
     def start(self, *arguments: str, **more: int) -> subprocess.Popen[bytes]:
         return subprocess.Popen(

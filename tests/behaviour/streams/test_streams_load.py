@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from node_cluster import Cluster, pod, tasks_of_streams
+from node_cluster import Cluster, pod, tasks_of_streams, without_early_message_warning
 from patience import eventually, seconds
 from web_cluster import web_cluster
 
@@ -46,7 +46,7 @@ def test_64_mib_arrive_unchanged_and_memory_stays_bounded(cluster: Cluster) -> N
         while data := process.stdout.read(1 << 16):
             digest.update(data)
             count += len(data)
-        sent = process.stderr.read().split()[0].decode()
+        sent = without_early_message_warning(process.stderr.read()).split()[0].decode()
     assert (count, digest.hexdigest()) == (size, sent)
     with (
         subprocess.Popen(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import threading
@@ -264,6 +265,16 @@ class Cluster:
 
     def wait(self, pod: str, what: str) -> None:
         self.kubectl("wait", f"--for={what}", f"pod/{pod}", timeout())
+
+
+def without_early_message_warning(stderr: bytes) -> bytes:
+    """Remove the line that kubectl 1.32 logs if a message arrives before its streams exist.
+
+    The server's first message is empty, and kube-apiserver also sends it. Only the first line is
+    removed, so a discarded message that contains output still leaves a line in stderr.
+    """
+    warning = rb"\AE\d{4} .* websocket\.go:\d+\] Unknown stream id 1, discarding message\n"
+    return re.sub(warning, b"", stderr)
 
 
 def tasks_of_streams(cluster: Cluster) -> list[str]:
