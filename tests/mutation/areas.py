@@ -43,6 +43,7 @@ AREAS = {
         "cluster/lab/chaos/verdict.py",
         "cluster/lab/chaos/control_plane_claims.py",
         "cluster/lab/chaos/coverage.py",
+        "cluster/lab/chaos/baseline.py",
         "cluster/lab/chaos/stability.py",
     ),
 }

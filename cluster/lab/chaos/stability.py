@@ -8,15 +8,21 @@ no I/O.
 
 from __future__ import annotations
 
-import itertools
 import math
 import re
 from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
 
-from cluster.lab.results.percentiles import percentile
+from cluster.lab.chaos.baseline import (
+    LatencyLimits,
+    LeakyBucket,
+    Sample,
+    SlowTime,
+    busy_time,
+    chance_of,
+    share_bounds,
+)
 from cluster.lab.results.records import StabilityRecord, StabilityState
 
 SUCCESSES = 3
@@ -25,40 +31,17 @@ EXTENSION_MAX = 4
 """After relapses, the window is at most this many times longer than configured."""
 TOLERATED_SHARE_MAX = 0.1
 """A higher `successPercent` allowance is meant for the faults, and not for the time after them."""
-SLOW_FACTOR, SLOW_MARGIN_S = 3.0, 0.5
-"""A slow response exceeds the baseline's latency by this factor and by this margin."""
-TAIL_FACTOR = 2
-"""A short baseline misses part of the tail, so there may be this many times more outliers."""
-SLOW_SHARE, SLOW_BURST_S = 1 / 3, 3.0
-"""Slow responses may fill this share of the time, plus one stall of this length."""
 LAST_RESPONSE_S = 5.0
 """How long a failing application gets after the deadline, for the request that is in progress."""
 CHANCE_MAX = 0.005
 """More errors or outliers than before fail a run only if chance explains them this rarely."""
 _RECENT_MIN = 20
-_PAUSE_MAX_S = 1.0
-_PERIODS_MAX = 1000
-_SIGMAS = 2.5
 _UNAVAILABLE = re.compile(
     r"no response|no result|no address|timed? ?out|refused|reset|unreachable|no route|closed|"
     r"broken pipe|unavailable|not ready|starting|loading|not known|name resolution|\b50[234]\b",
     re.IGNORECASE,
 )
 """Matches the errors of a server that is down or still starts, in the words of common clients."""
-
-
-class Sample(NamedTuple):
-    """One probe of a check, or one operation of a workload."""
-
-    begun_s: float
-    ended_s: float
-    problem: str = ""
-    is_timed: bool = True
-    """Whether the latency can be compared with that of other samples."""
-
-    @property
-    def latency_s(self) -> float:
-        return self.ended_s - self.begun_s
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -154,157 +137,6 @@ def conclude(parts: Sequence[Stability], now_s: float) -> float | None:
     return since_s
 
 
-def share_bounds(count: int, total: int) -> tuple[float, float]:
-    """Return Wilson's confidence interval for the share that `count` of `total` suggests."""
-    spread = _SIGMAS**2
-    margin = _SIGMAS * math.sqrt(count * (total - count) / max(total, 1) + spread / 4)
-    center = count + spread / 2
-    return (center - margin) / (total + spread), (center + margin) / (total + spread)
-
-
-def chance_of(failures: int, total: int, failures_before: int, total_before: int) -> float:
-    """Return the probability of this many failures or more if nothing has changed.
-
-    This is Fisher's exact test, one-sided.
-    """
-
-    def log_choices(size: int, count: int) -> float:
-        return math.lgamma(size + 1) - math.lgamma(count + 1) - math.lgamma(size - count + 1)
-
-    pooled = failures + failures_before
-    log_all = log_choices(total + total_before, pooled)
-    return sum(
-        math.exp(log_choices(total, count) + log_choices(total_before, pooled - count) - log_all)
-        for count in range(failures, min(pooled, total) + 1)
-    )
-
-
-class _BusyTime:
-    """Measures the time in which requests were in progress. Concurrent requests count once."""
-
-    def __init__(self) -> None:
-        self._periods: deque[tuple[float, float]] = deque(maxlen=_PERIODS_MAX)
-        """The latest busy periods, which do not overlap."""
-
-    def add(self, sample: Sample) -> float:
-        """Return the time that the sample adds. Add samples in the order in which they ended."""
-        start_s, end_s, known_s = sample.begun_s, sample.ended_s, 0.0
-        while self._periods and self._periods[-1][1] >= sample.begun_s:
-            from_s, until_s = self._periods.pop()
-            known_s += until_s - from_s
-            start_s = min(start_s, from_s)
-            end_s = max(end_s, until_s)
-        self._periods.append((start_s, end_s))
-        return min(end_s - start_s - known_s, sample.latency_s)
-
-
-class _SlowTime:
-    """A leaky bucket for the time in which slow requests were in progress."""
-
-    def __init__(self, start_s: float) -> None:
-        self._leaked_s = start_s
-        self._level_s = 0.0
-        self._busy = _BusyTime()
-
-    def add(self, sample: Sample, *, is_slow: bool) -> bool:
-        """Add a sample, and return whether the bucket overflows."""
-        leaked_s = SLOW_SHARE * max(0.0, sample.ended_s - self._leaked_s)
-        self._leaked_s = max(self._leaked_s, sample.ended_s)
-        level_s = max(0.0, self._level_s - leaked_s)
-        if is_slow:
-            level_s += self._busy.add(sample)
-        self._level_s = min(level_s, SLOW_BURST_S)
-        return level_s > SLOW_BURST_S
-
-
-class _OutlierTime:
-    """Divides time into the steps of an `_Allowance`, one for each response."""
-
-    def __init__(self, outlier_s: float) -> None:
-        self._outlier_s = outlier_s
-        self._outliers = _BusyTime()
-        self._last_end_s = math.inf
-
-    def step(self, sample: Sample) -> tuple[float, float]:
-        """Return the time since the previous response, and the time that an outlier adds."""
-        # A long pause is no evidence of quick responses. The baseline's parts have such pauses.
-        pause_start_s = sample.begun_s - _PAUSE_MAX_S
-        is_continued = pause_start_s <= self._last_end_s <= sample.ended_s
-        interval_s = sample.ended_s - self._last_end_s if is_continued else sample.latency_s
-        self._last_end_s = sample.ended_s
-        is_outlier = sample.latency_s > self._outlier_s
-        return interval_s, self._outliers.add(sample) if is_outlier else 0.0
-
-
-class _Allowance:
-    """A leaky bucket that tolerates somewhat more than the baseline needed.
-
-    Each step has the size of an interval, and the amount that the interval adds.
-    """
-
-    def __init__(self, baseline: Sequence[tuple[float, float]], leak_min: float) -> None:
-        total = sum(interval for interval, _ in baseline)
-        self.usual_share = sum(amount for _, amount in baseline) / total if total else 0.0
-        self._leak = max(TAIL_FACTOR * self.usual_share, leak_min)
-        level, peak = 0.0, 1.0
-        for interval, amount in baseline:
-            level = max(0.0, level - self._leak * interval) + amount
-            peak = max(peak, level)
-        self._capacity = TAIL_FACTOR * peak
-        self._level = 0.0
-
-    def add(self, interval: float, amount: float) -> bool:
-        """Add a step, and return whether the bucket overflows."""
-        level = max(0.0, self._level - self._leak * interval) + amount
-        self._level = min(level, self._capacity)
-        return level > self._capacity
-
-
-class LatencyLimits:
-    """Decides which responses are slow, compared with the baseline.
-
-    A response far above the baseline's maximum is always slow. That limit alone would let one stall
-    in the baseline hide a lasting slowdown. So a response far above the median, called an outlier,
-    is also slow if there are clearly more outliers than in the baseline. Counting outliers misses a
-    slow replica, whose clients send few requests. Measuring their time misses a slowdown among many
-    clients, of which some always waited. So this class does both.
-    """
-
-    def __init__(self, baseline: Sequence[Sample], allowed_s: float) -> None:
-        samples = sorted((each for each in baseline if each.is_timed), key=lambda s: s.ended_s)
-        latencies = [each.latency_s for each in samples]
-        self.maximum_s = max(latencies, default=math.inf)
-        median_s = percentile(latencies, 50) if samples else math.inf
-        self.slow_s = max(SLOW_FACTOR * self.maximum_s, self.maximum_s + SLOW_MARGIN_S, allowed_s)
-        self.outlier_s = max(SLOW_FACTOR * median_s, median_s + SLOW_MARGIN_S, allowed_s)
-        are_outliers = [latency_s > self.outlier_s for latency_s in latencies]
-        self.baseline = sum(are_outliers), len(samples)
-        """The number of outliers in the baseline, and the number of samples."""
-        # A baseline with few samples may have seen fewer outliers than is usual.
-        plausible_share = share_bounds(*self.baseline)[1]
-        self._by_number = _Allowance([(1, each) for each in are_outliers], plausible_share)
-        # The baseline may use another clock, so it shares no state with the later samples.
-        time_before = _OutlierTime(self.outlier_s)
-        self._by_time = _Allowance([time_before.step(each) for each in samples], SLOW_SHARE)
-        self._time = _OutlierTime(self.outlier_s)
-        self.is_coarse = self._by_time.usual_share > SLOW_SHARE
-        """Whether outliers filled so much of the baseline that they can hide a slowdown."""
-
-    def observe(self, sample: Sample) -> bool:
-        """Count the next response after the faults, and return whether the response is slow."""
-        is_too_many = self._by_number.add(1, sample.latency_s > self.outlier_s)
-        is_too_long = self._by_time.add(*self._time.step(sample))
-        return sample.latency_s > self.slow_s or is_too_many or is_too_long
-
-    def chance_of(self, outliers: Sequence[Sample], total: int) -> float:
-        """Return the probability of this many outliers among `total` if nothing has changed."""
-        # One stall hits all concurrent requests, so those count as one observation.
-        size = max(1, _concurrency(outliers))
-        outliers_before, total_before = (math.ceil(count / size) for count in self.baseline)
-        count = len(outliers) // size
-        return chance_of(count, math.ceil(total / size), outliers_before, total_before)
-
-
 class RequestStability(Stability):
     """Compares the errors and the latency of requests with those of the baseline.
 
@@ -331,9 +163,11 @@ class RequestStability(Stability):
         if self._baseline[0]:
             self._tolerated_share = max(self._tolerated_share, share_bounds(*self._baseline)[1])
         self._limits = LatencyLimits(baseline, allowed_latency_s)
-        self._error_level = 0.0
-        self._slow_time = _SlowTime(window.faults_end_s)
-        self._far_time = _SlowTime(window.faults_end_s)
+        # Random errors come in clusters, which grow with their share.
+        capacity = 3 + 30 * self._tolerated_share if self._tolerated_share else 0
+        self._errors = LeakyBucket(self._tolerated_share, capacity)
+        self._slow_time = SlowTime(window.faults_end_s)
+        self._far_time = SlowTime(window.faults_end_s)
         """Counts only the responses far above the baseline's maximum."""
         self._without_outliers = Stability(window)
         """The same search, which only errors and responses far above the maximum disturb."""
@@ -385,13 +219,9 @@ class RequestStability(Stability):
             self._late_samples += 1
 
     def _add_error(self, sample: Sample) -> bool:
-        # Random errors come in clusters, which grow with their share.
-        capacity = 3 + 30 * self._tolerated_share if self._tolerated_share else 0
         if not self._has_succeeded and sample.problem:  # The fault's own outage is no noise.
             return True
-        level = max(0.0, self._error_level - self._tolerated_share) + bool(sample.problem)
-        self._error_level = min(level, capacity)
-        return level > capacity
+        return self._errors.add(1, bool(sample.problem))
 
     def _add_latency(self, sample: Sample) -> tuple[bool, bool]:
         """Return whether slow responses disturb, and whether those above the maximum do alone."""
@@ -488,12 +318,4 @@ class RequestStability(Stability):
 
 def _is_lasting(samples: Sequence[Sample], span_s: float) -> bool:
     """Return whether several samples were in progress for more than half of the time."""
-    busy = _BusyTime()
-    busy_s = sum(busy.add(each) for each in samples)
-    return len(samples) >= SUCCESSES and busy_s > span_s / 2
-
-
-def _concurrency(samples: Sequence[Sample]) -> int:
-    """Return the highest number of samples that were in progress at the same time."""
-    changes = [(each.begun_s, 1) for each in samples] + [(each.ended_s, -1) for each in samples]
-    return max(itertools.accumulate(change for _, change in sorted(changes)), default=0)
+    return len(samples) >= SUCCESSES and busy_time(samples) > span_s / 2

@@ -11,11 +11,12 @@ from collections.abc import Callable, Iterable, Iterator
 from actors.channel import Channel
 from actors.seams.clock import Clock, SystemClock
 from actors.tasks import alongside, end, wait_for
+from cluster.lab.chaos.baseline import Sample
 from cluster.lab.chaos.checks.check_history import CheckHistory
 from cluster.lab.chaos.checks.names import Names, NoAddress
 from cluster.lab.chaos.checks.probes import FunctionProbe, Inconclusive, probe
 from cluster.lab.chaos.spec.experiment import Check
-from cluster.lab.chaos.stability import SUCCESSES, RequestStability, Sample, Stability, Window
+from cluster.lab.chaos.stability import SUCCESSES, RequestStability, Stability, Window
 from cluster.lab.results.records import CheckRecord
 
 RETRY_S = 0.25
@@ -91,7 +92,7 @@ class CheckMonitor:
                 is_last_try = self._clock.now() > deadline_s
                 await asyncio.sleep(RETRY_S)
         self.history.held_before, self.history.last_problem = True, ""
-        self.history.usual_s = statistics.median(each.ended_s - each.begun_s for each in streak)
+        self.history.usual_s = statistics.median(each.latency_s for each in streak)
         self._baseline = [] if self._check.at_end else streak
         return True
 

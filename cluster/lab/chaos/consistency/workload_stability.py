@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Sequence
 
+from cluster.lab.chaos.baseline import Sample
 from cluster.lab.chaos.consistency.spec import Workload
-from cluster.lab.chaos.stability import RequestStability, Sample, Window
+from cluster.lab.chaos.stability import RequestStability, Window
 from cluster.lab.verify.consistency.operations import Operation
 
 

@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from cluster.lab.chaos import stability
-from cluster.lab.chaos.stability import RequestStability, Sample, Stability, Window
+from cluster.lab.chaos.baseline import LatencyLimits, Sample, chance_of, share_bounds
+from cluster.lab.chaos.stability import RequestStability, Stability, Window
 
 WINDOW = Window(first_fault_s=0, faults_end_s=0, start_s=0, deadline_s=30, length_s=15)
 
@@ -149,7 +150,7 @@ def test_a_stall_on_the_clock_of_the_baseline_does_not_hide_later_ones() -> None
     baseline = [
         Sample(1e6 + begun_s, 1e6 + ended_s) for begun_s, ended_s in paced([0.85] + [0.02] * 42)
     ]
-    limits = stability.LatencyLimits([*baseline, Sample(0, 60, is_timed=False)], 0)
+    limits = LatencyLimits([*baseline, Sample(0, 60, is_timed=False)], 0)
     assert limits.maximum_s == pytest.approx(0.85)
     # Two outliers are not too many, but these fill too much time.
     assert [limits.observe(Sample(*times)) for times in paced([1.5, 1.5])] == [False, True]
@@ -159,7 +160,7 @@ def count_slow(before: list[float], after: list[float], allowed_s: float = 0) ->
     """Return how many responses are slow. The baseline's parts have clocks of their own."""
     baseline = [Sample(*times) for times in paced(before)]
     baseline.append(Sample(1e6, 1e6 + 0.02))
-    limits = stability.LatencyLimits(baseline, allowed_s)
+    limits = LatencyLimits(baseline, allowed_s)
     return sum(limits.observe(Sample(*times)) for times in paced(after))
 
 
@@ -207,7 +208,7 @@ def test_a_starved_host_explains_a_missing_response_but_not_a_wrong_one(
 
 def test_the_exact_test_agrees_with_counting() -> None:
     # Of the 252 ways to place 5 failures among 10 samples, 26 have at least 4 in the later half.
-    assert stability.chance_of(4, 5, 1, 5) == pytest.approx(26 / 252)
+    assert chance_of(4, 5, 1, 5) == pytest.approx(26 / 252)
 
 
 @pytest.mark.parametrize(
@@ -220,7 +221,7 @@ def test_the_exact_test_agrees_with_counting() -> None:
     ],
 )
 def test_wilsons_interval(count: int, total: int, bounds: tuple[float, float]) -> None:
-    assert stability.share_bounds(count, total) == pytest.approx(bounds, abs=1e-5)
+    assert share_bounds(count, total) == pytest.approx(bounds, abs=1e-5)
 
 
 LATER = Window(first_fault_s=90, faults_end_s=100, start_s=100, deadline_s=130, length_s=10)
