@@ -74,6 +74,13 @@ class Stability:
         self.problem = ""
         """Why the state is `failed` or `unknown`."""
         self.excess = 1.0
+        self.without_outliers = self
+        """The same search, as it would be if latencies were not compared with the median.
+
+        That search needs no minimum of successes. A part without latencies is its own such search.
+        """
+        self.is_prolonged = False
+        """Whether only outliers, in any part, have kept the common window from completing."""
         self._needed_s = window.length_s
 
     @property
@@ -123,18 +130,31 @@ class Stability:
 def conclude(parts: Sequence[Stability], now_s: float) -> float | None:
     """End the search if all parts that have not given up were stable at the same time.
 
-    Return the start of their common window, or None if the search must go on.
+    Return the start of their common window, or None if the search must go on. If it goes on only
+    because of outliers, mark the parts as prolonged.
     """
     for part in parts:
         part.update(now_s)
     watching = [part for part in parts if part.state == "watching"]
-    since_s = max((part.since_s for part in watching), default=now_s)
-    for part in watching:
-        if not part.is_complete or part.watched_until_s < since_s + part.window.length_s:
-            return None
-    for part in watching:
-        part.state = "stable"
-    return since_s
+    if _share_window(watching):
+        for part in watching:
+            part.state = "stable"
+        return max((part.since_s for part in watching), default=now_s)
+    # Outliers in one part prolong the search for all parts, which then meet more of their tail.
+    has_outliers = any(part.since_s > part.without_outliers.since_s for part in watching)
+    if has_outliers and _share_window([part.without_outliers for part in watching]):
+        for part in watching:
+            part.is_prolonged = True
+    return None
+
+
+def _share_window(parts: Sequence[Stability]) -> bool:
+    """Return whether all parts were stable at the same time."""
+    since_s = max((part.since_s for part in parts), default=0.0)
+    return all(
+        part.is_complete and part.watched_until_s >= since_s + part.window.length_s
+        for part in parts
+    )
 
 
 class RequestStability(Stability):
@@ -169,10 +189,7 @@ class RequestStability(Stability):
         self._slow_time = SlowTime(window.faults_end_s)
         self._far_time = SlowTime(window.faults_end_s)
         """Counts only the responses far above the baseline's maximum."""
-        self._without_outliers = Stability(window)
-        """The same search, which only errors and responses far above the maximum disturb."""
-        self._is_prolonged = False
-        """Whether only outliers have kept a window from completing."""
+        self.without_outliers = Stability(window)
         self._recent: deque[Sample] = deque()
         self._slow: set[Sample] = set()
         """The recent samples that were slow."""
@@ -199,7 +216,7 @@ class RequestStability(Stability):
         has_errors = self._add_error(sample)
         is_slow, is_far_slower = self._add_latency(sample)
         if has_errors or is_far_slower:
-            self._without_outliers.disturb(sample.ended_s, is_relapse=self._has_succeeded)
+            self.without_outliers.disturb(sample.ended_s, is_relapse=self._has_succeeded)
         if has_errors or is_slow:
             self.disturb(sample.ended_s, is_relapse=self._has_succeeded)
             self._failures = self._successes = 0
@@ -211,9 +228,7 @@ class RequestStability(Stability):
             self._outage_failures += 1
         else:
             self._has_succeeded, self._outage_s, self._outage_failures = True, math.inf, 0
-        self._without_outliers.watched_until_s = sample.ended_s
-        if self._without_outliers.is_complete and self.since_s > self._without_outliers.since_s:
-            self._is_prolonged = True
+        self.without_outliers.watched_until_s = sample.ended_s
         if self.since_s > self.deadline_s:
             self._late_s = min(self._late_s, self.since_s)
             self._late_samples += 1
@@ -287,8 +302,8 @@ class RequestStability(Stability):
         period = f"in the last {span_s:.0f} s"
         far = [each for each in slow if each.latency_s > limits.slow_s]
         # A longer search meets more of an unchanged tail, so it needs the test for chance.
-        is_clear = _is_lasting(far, span_s) and not self._is_prolonged
-        if is_clear or (len(far) == len(slow) and not self._is_prolonged):
+        is_clear = _is_lasting(far, span_s) and not self.is_prolonged
+        if is_clear or (len(far) == len(slow) and not self.is_prolonged):
             counts = f"{len(far):,} of {len(self._recent):,} {self._noun}s were slow {period}"
             usual = f"at most {limits.maximum_s:.2g} s before the faults"
             text = f"{counts}: they took up to {slowest_s:.2g} s, and {usual}"

@@ -146,6 +146,39 @@ def test_long_responses_that_only_a_prolonged_search_meets_may_be_chance() -> No
     assert watch_latency(baseline, outliers + long_responses).state == "unknown"
 
 
+def watch_checks(*latencies: list[float]) -> list[str]:
+    """Return the state of each check after a common search. Each baseline has one stall."""
+    baseline = [Sample(*times) for times in paced([1, *[0.02] * 30])]
+    parts = [RequestStability(WINDOW, baseline, noun="probe", timeout_s=5) for _ in latencies]
+    events = [
+        (Sample(*times), part)
+        for part, each in zip(parts, latencies, strict=True)
+        for times in paced(each)
+    ]
+    for sample, part in sorted(events, key=lambda event: event[0].ended_s):
+        part.add(sample)
+        part.watched_until_s = sample.ended_s
+        if stability.conclude(parts, sample.ended_s) is not None:
+            break
+    return [part.state for part in parts]
+
+
+QUICK_RESPONSES = [0.02] * 1000
+EARLY_OUTLIERS = [2.5, *[0.02] * 5] * 9
+LONG_RESPONSES = [4, *[0.02] * 9] * 20
+
+
+def test_the_outliers_of_one_check_do_not_fail_the_tail_of_another() -> None:
+    late_tail = QUICK_RESPONSES[:250] + LONG_RESPONSES
+    assert watch_checks(QUICK_RESPONSES, late_tail) == ["stable", "stable"]
+    assert watch_checks(EARLY_OUTLIERS + QUICK_RESPONSES, late_tail) == ["stable", "unknown"]
+
+
+def test_outliers_excuse_nothing_while_another_check_keeps_the_search_going() -> None:
+    slow_recovery = LONG_RESPONSES[:50] + QUICK_RESPONSES
+    assert watch_checks(EARLY_OUTLIERS + LONG_RESPONSES, slow_recovery) == ["failed", "stable"]
+
+
 def test_a_stall_on_the_clock_of_the_baseline_does_not_hide_later_ones() -> None:
     baseline = [
         Sample(1e6 + begun_s, 1e6 + ended_s) for begun_s, ended_s in paced([0.85] + [0.02] * 42)
