@@ -3,7 +3,8 @@ kind: Experiment
 metadata: {name: api-server-restarted}
 spec:
   description: An API server is restarted gracefully every 15 s.
-  load: {watchers: 8}
+  # Only about one watcher in five reaches the new API server early enough to detect lost history.
+  load: {watchers: 32}
   faults:
   - action: Restart
     target: {kind: api-server}
