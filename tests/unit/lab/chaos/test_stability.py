@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import itertools
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
 import pytest
+from paced_requests import paced
 
 from cluster.lab.chaos import stability
-from cluster.lab.chaos.baseline import LatencyLimits, Sample, chance_of, share_bounds
+from cluster.lab.chaos.baseline import Sample
 from cluster.lab.chaos.stability import RequestStability, Stability, Window
 
 WINDOW = Window(first_fault_s=0, faults_end_s=0, start_s=0, deadline_s=30, length_s=15)
@@ -48,22 +49,16 @@ def watch_latency(before: list[float], after: list[float], clients: int = 1) -> 
     return part
 
 
-def decide(part: RequestStability, samples: list[Sample]) -> str:
-    """Add the samples of several clients until there is a decision."""
-    for sample in sorted(samples, key=lambda each: each.ended_s):
+def decide(samples: dict[RequestStability, list[Sample]]) -> list[str]:
+    """Add the samples in order of end time until there is a decision, and return the states."""
+    parts = list(samples)
+    events = [(part, sample) for part in parts for sample in samples[part]]
+    for part, sample in sorted(events, key=lambda event: event[1].ended_s):
         part.add(sample)
         part.watched_until_s = sample.ended_s
-        if stability.conclude([part], sample.ended_s) is not None:
+        if stability.conclude(parts, sample.ended_s) is not None:
             break
-    return part.state
-
-
-def paced(latencies: Iterable[float]) -> Iterator[tuple[float, float]]:
-    """Yield the start and the end of consecutive requests, at most ten per second."""
-    now_s = 0.0
-    for latency_s in latencies:
-        yield now_s, now_s + latency_s
-        now_s += max(latency_s, 0.1)
+    return [part.state for part in parts]
 
 
 @pytest.mark.parametrize("clients", [1, 64])
@@ -117,7 +112,7 @@ def test_quick_clients_do_not_hide_the_client_of_a_slow_replica(
     quick = [Sample(*times) for times in paced([0.02] * 900)] * 5
     slow = [Sample(*times) for times in paced([latency_s] * 90)]
     part = RequestStability(WINDOW, baseline, noun="operation", timeout_s=5)
-    assert decide(part, quick + slow) == state
+    assert decide({part: quick + slow}) == [state]
 
 
 @pytest.mark.parametrize(("stall_s", "warns"), [(1, False), (4, True)])
@@ -134,38 +129,29 @@ def test_usual_outliers_do_not_hide_a_hanging_client() -> None:
     usual = [Sample(*times) for times in paced(latencies * 10)]
     hanging = [Sample(*times) for times in paced([8] * 10)]
     part = RequestStability(WINDOW, baseline, noun="operation", timeout_s=5)
-    assert decide(part, usual + hanging) == "failed"
+    assert decide({part: usual + hanging}) == ["failed"]
     assert "they took up to 8 s" in part.problem
-
-
-def test_long_responses_that_only_a_prolonged_search_meets_may_be_chance() -> None:
-    outliers = [2.5, *[0.02] * 5] * 9
-    long_responses = [4, *[0.02] * 9] * 20
-    baseline = [1, *[0.02] * 30]
-    assert watch_latency(baseline, long_responses).state == "failed"
-    assert watch_latency(baseline, outliers + long_responses).state == "unknown"
-
-
-def watch_checks(*latencies: list[float]) -> list[str]:
-    """Return the state of each check after a common search. Each baseline has one stall."""
-    baseline = [Sample(*times) for times in paced([1, *[0.02] * 30])]
-    parts = [RequestStability(WINDOW, baseline, noun="probe", timeout_s=5) for _ in latencies]
-    events = [
-        (Sample(*times), part)
-        for part, each in zip(parts, latencies, strict=True)
-        for times in paced(each)
-    ]
-    for sample, part in sorted(events, key=lambda event: event[0].ended_s):
-        part.add(sample)
-        part.watched_until_s = sample.ended_s
-        if stability.conclude(parts, sample.ended_s) is not None:
-            break
-    return [part.state for part in parts]
 
 
 QUICK_RESPONSES = [0.02] * 1000
 EARLY_OUTLIERS = [2.5, *[0.02] * 5] * 9
 LONG_RESPONSES = [4, *[0.02] * 9] * 20
+
+
+def test_long_responses_that_only_a_prolonged_search_meets_may_be_chance() -> None:
+    baseline = [1, *[0.02] * 30]
+    assert watch_latency(baseline, LONG_RESPONSES).state == "failed"
+    assert watch_latency(baseline, EARLY_OUTLIERS + LONG_RESPONSES).state == "unknown"
+
+
+def watch_checks(*latencies: list[float]) -> list[str]:
+    """Return the state of each check after a common search. Each baseline has one stall."""
+    baseline = [Sample(*times) for times in paced([1, *[0.02] * 30])]
+    samples = {}
+    for check_latencies in latencies:
+        part = RequestStability(WINDOW, baseline, noun="probe", timeout_s=5)
+        samples[part] = [Sample(*times) for times in paced(check_latencies)]
+    return decide(samples)
 
 
 def test_the_outliers_of_one_check_do_not_fail_the_tail_of_another() -> None:
@@ -177,41 +163,6 @@ def test_the_outliers_of_one_check_do_not_fail_the_tail_of_another() -> None:
 def test_outliers_excuse_nothing_while_another_check_keeps_the_search_going() -> None:
     slow_recovery = LONG_RESPONSES[:50] + QUICK_RESPONSES
     assert watch_checks(EARLY_OUTLIERS + LONG_RESPONSES, slow_recovery) == ["failed", "stable"]
-
-
-def test_a_stall_on_the_clock_of_the_baseline_does_not_hide_later_ones() -> None:
-    baseline = [
-        Sample(1e6 + begun_s, 1e6 + ended_s) for begun_s, ended_s in paced([0.85] + [0.02] * 42)
-    ]
-    limits = LatencyLimits([*baseline, Sample(0, 60, is_timed=False)], 0)
-    assert limits.maximum_s == pytest.approx(0.85)
-    # Two outliers are not too many, but these fill too much time.
-    assert [limits.observe(Sample(*times)) for times in paced([1.5, 1.5])] == [False, True]
-
-
-def count_slow(before: list[float], after: list[float], allowed_s: float = 0) -> int:
-    """Return how many responses are slow. The baseline's parts have clocks of their own."""
-    baseline = [Sample(*times) for times in paced(before)]
-    baseline.append(Sample(1e6, 1e6 + 0.02))
-    limits = LatencyLimits(baseline, allowed_s)
-    return sum(limits.observe(Sample(*times)) for times in paced(after))
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "allowed_s"),
-    [
-        pytest.param(
-            [0.6, *[0.02] * 9] * 50, [0.6, *[0.02] * 5] * 50, 0, id="nearly twice as many"
-        ),
-        pytest.param([0.5, *[0.02] * 49], [0.6, *[0.02] * 19] * 50, 0, id="a short baseline"),
-        pytest.param([2, *[0.02] * 49], [1] * 50, 1, id="within the check's limit"),
-    ],
-)
-def test_some_more_outliers_than_in_the_baseline_are_not_slow(
-    before: list[float], after: list[float], allowed_s: float
-) -> None:
-    assert count_slow(before, after, allowed_s) == 0
-    assert count_slow(before, [1.1] * 50, allowed_s) > 40
 
 
 def test_a_short_baseline_cannot_show_that_errors_are_new() -> None:
@@ -237,24 +188,6 @@ def test_a_starved_host_explains_a_missing_response_but_not_a_wrong_one(
 ) -> None:
     part = watch(lambda _: problem)
     assert (part.state, part.excess) == ("failed", excess)
-
-
-def test_the_exact_test_agrees_with_counting() -> None:
-    # Of the 252 ways to place 5 failures among 10 samples, 26 have at least 4 in the later half.
-    assert chance_of(4, 5, 1, 5) == pytest.approx(26 / 252)
-
-
-@pytest.mark.parametrize(
-    ("count", "total", "bounds"),
-    [
-        (0, 0, (0, 1)),
-        (0, 1, (0, 25 / 29)),
-        (50, 100, (0.37873, 0.62127)),
-        (1, 2, (0.06481, 0.93519)),
-    ],
-)
-def test_wilsons_interval(count: int, total: int, bounds: tuple[float, float]) -> None:
-    assert share_bounds(count, total) == pytest.approx(bounds, abs=1e-5)
 
 
 LATER = Window(first_fault_s=90, faults_end_s=100, start_s=100, deadline_s=130, length_s=10)
