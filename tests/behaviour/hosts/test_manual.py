@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import compose_images
@@ -31,6 +32,21 @@ def load_compose_images(hosts: Hosts) -> None:
     """Load substitutes for the example's images, since these hosts cannot reach Docker Hub."""
     for layout in compose_images.build_all(hosts.shared / "compose-images"):
         login(hosts).raykube("images", "load", str(layout))
+
+
+def run_stress_test(hosts: Hosts, command: str) -> None:
+    """Run the README's stress test. Tolerate slowness, since other tests share the host."""
+    output = shell(hosts, f'{command.strip()} || echo "exit code $?"; test -s stress.html')
+    summary = re.search(r"^verdict +(\w+)\n((?: .*\n)*)", output, re.MULTILINE)
+    assert summary, output
+    verdict, reasons = summary.groups()
+    if verdict == "Passed":
+        assert "exit code" not in output, output
+        return
+    assert reasons, output
+    for reason in reasons.splitlines():
+        assert " latency: " in reason or "the load generator was saturated" in reason, output
+    assert output.rstrip().endswith(f"stress test: {verdict.lower()}\nexit code 1"), output
 
 
 def follow(hosts: Hosts, page: str) -> None:
@@ -72,6 +88,8 @@ def test_the_readme_works_from_top_to_bottom() -> None:
         for language, text in manual_pages.BLOCK.findall(readme):
             if language == "python":
                 output += shell(running, f"python - <<'END'\n{text}{ON_ANOTHER_RAY}END")
+            elif text.startswith("raykube stress"):
+                run_stress_test(running, text)
             elif not language:
                 if "examples/compose" in text:
                     load_compose_images(running)
