@@ -88,7 +88,7 @@ class Download:
     async def _from_any_source(
         self, digest: str, get: Callable[[RepositoryClient], Awaitable[T]]
     ) -> T:
-        cause = "no ready node has its files"
+        cause = "none of the nodes that responded has its files"
         for offer in [each for each in self.offers if digest in each.blobs]:
             try:
                 return await get(offer.client)

@@ -20,7 +20,6 @@ from cluster.engine.images.settings import Endpoint
 from cluster.http.client import Url, connect, encode_request
 from cluster.http.client_connection import Connection, ConnectionLost
 
-CONNECT_S = 10.0
 SILENT_S = 60.0
 """Give up on a server after this long without data."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
@@ -119,7 +118,7 @@ async def request(
 async def _connect(network: Network, at: Endpoint) -> Connection:
     try:
         context = _context(at) if at.tls else None
-        async with asyncio.timeout(CONNECT_S):
+        async with asyncio.timeout(at.connect_timeout_s):
             if proxy := proxies.choose(at.proxies, at.host, at.port, tls=at.tls):
                 return await _connect_by(network, proxy, at, context)
             return await connect(network, at.host, at.port, context)

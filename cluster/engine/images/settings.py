@@ -52,6 +52,8 @@ class Endpoint:
     """For another node: the files `ca`, `cert` and `key`."""
     upstream: str = ""
     """The registry that this server replaces. A mirror of several registries needs the name."""
+    connect_timeout_s: float = 10.0
+    """The limit for opening a connection, including the TLS handshake."""
 
     @property
     def origin(self) -> str:

@@ -18,6 +18,11 @@ class Offer:
     blobs: frozenset[str]
     transfer: Transfer | None
 
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the peer needs the image too, and has not chosen its source yet."""
+        return self.transfer is not None and self.transfer.phase is Phase.ASKING
+
     def goes_before(self, node: str) -> bool:
         """Whether `node` should wait for this peer. Of two that start together, one waits."""
         phase = self.transfer.phase if self.transfer else None

@@ -6,7 +6,7 @@ import asyncio
 import json
 import logging
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
@@ -27,12 +27,21 @@ from cluster.machinery.status import ApiError
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
+_Collector = Callable[[Reference, Sequence[Object]], Awaitable[list[Offer]]]
 PREFIX = "/images"
 _AT_ONCE = 16
 """The nodes that are asked together. A pull asks no others, because it has the registry."""
-_RESPONSE_S, _POLL_S = 5.0, 0.5
+_POLL_S = 0.5
+_SURVEY_S = 5.0
+"""The timeout for nodes that may lack the image. It is short because lost nodes delay pulls."""
 _STALLED_S = 30.0
-"""Stop waiting for a peer's download after this long without progress."""
+"""Give up on a node that the pull needs after this long without a response or progress.
+
+A node that sends an image is busy. If its slow response counted as a failure, the other nodes would
+leave the tree and all download from the same node.
+"""
+_DESCENT_S = 2 * _STALLED_S
+"""A pull stops looking for a parent after this time, which allows for one silent node."""
 _RESPONSE_BYTES_MAX = 4 << 20
 _PARENT_REQUESTS_MAX = 32
 _PARENTS_MAX = 3
@@ -92,6 +101,11 @@ async def upload(
             advance(len(piece))
 
 
+def _holders(offers: Sequence[Offer], name: Reference) -> list[str]:
+    """Return the nodes that have the whole image."""
+    return [each.node for each in offers if name.digest in each.blobs]
+
+
 class Peers:
     def __init__(
         self, client: Client, seams: Seams, node_name: str, identity: Mapping[str, str]
@@ -101,46 +115,72 @@ class Peers:
 
     async def offers(self, transfer: Transfer) -> list[Offer]:
         """Ask for an image by digest, and wait while another node is downloading the image."""
-        nodes = await self._nodes(transfer.name)
-        offers = await self._ask_all(nodes[:_AT_ONCE], transfer.name)
-        return await self._with_parent(transfer, offers, nodes)
+        return await self._with_parent(transfer, self._survey)
 
     async def search(self, transfer: Transfer) -> list[Offer]:
         """Ask all nodes, if necessary, for an image that no registry has."""
-        nodes = await self._nodes(transfer.name)
-        for start in range(0, len(nodes), _AT_ONCE):
-            offers = await self._ask_all(nodes[start : start + _AT_ONCE], transfer.name)
-            if any(transfer.name.digest in each.blobs for each in offers):
-                return await self._with_parent(transfer, offers, nodes)
-        return []
+        return await self._with_parent(transfer, self._find_holders)
 
-    async def _with_parent(
-        self, transfer: Transfer, offers: list[Offer], nodes: Sequence[Object]
-    ) -> list[Offer]:
+    async def _with_parent(self, transfer: Transfer, collect_offers: _Collector) -> list[Offer]:
         """Join the image's tree, and put the parent's offer first once the parent has the image."""
-        by_name = {meta.name(node): node for node in nodes}
+        nodes = {meta.name(node): node for node in await self._nodes(transfer.name)}
+        offers = await collect_offers(transfer.name, [*nodes.values()])
         for _ in range(_PARENTS_MAX):
-            holders = [each.node for each in offers if transfer.name.digest in each.blobs]
-            ahead = [each.node for each in offers if each.goes_before(self._node_name)]
-            parent = await self._find_parent(transfer.name, holders or ahead, by_name)
+            entries = self._entries(offers, transfer.name)
+            parent = await self._find_parent(transfer.name, entries, nodes)
             if parent is None:
                 break
             if offer := await self._wait_for(parent, transfer):
                 return [offer, *(each for each in offers if each.node != offer.node)]
             # Other nodes may have got the image during the wait.
-            del by_name[meta.name(parent)]
+            del nodes[meta.name(parent)]
             transfer.phase = Phase.ASKING
-            others = [by_name[each.node] for each in offers if each.node in by_name]
-            offers = await self._ask_all(others, transfer.name)
+            offers = await collect_offers(transfer.name, [*nodes.values()])
         return offers
+
+    async def _survey(self, name: Reference, nodes: Sequence[Object]) -> list[Offer]:
+        """Collect offers until it is known whether another node will download the image."""
+        clock = self._seams.clock
+        offers = await self._ask_all(nodes[:_AT_ONCE], name, _SURVEY_S)
+        deadline_s = clock.now() + _SURVEY_S
+        # A node that should wait for this node may have asked before this pull began.
+        while not self._entries(offers, name) and clock.now() < deadline_s:
+            undecided = {each.node for each in offers if each.is_undecided}
+            if not undecided:
+                break
+            await clock.sleep(_POLL_S)
+            asked = [node for node in nodes if meta.name(node) in undecided]
+            updates = {each.node: each for each in await self._ask_all(asked, name, _SURVEY_S)}
+            offers = [updates.get(each.node, each) for each in offers]
+        return offers
+
+    async def _find_holders(self, name: Reference, nodes: Sequence[Object]) -> list[Offer]:
+        """Return the offers of the first group of nodes that has the image, or an empty list."""
+        responded: set[str] = set()
+        for start in range(0, len(nodes), _AT_ONCE):
+            offers = await self._ask_all(nodes[start : start + _AT_ONCE], name, _SURVEY_S)
+            if _holders(offers, name):
+                return offers
+            responded.update(each.node for each in offers)
+        # There is no other source, so a busy node that may have the image is worth waiting for.
+        silent = [node for node in nodes if meta.name(node) not in responded]
+        offers = await self._ask_all(silent[:_AT_ONCE], name, _STALLED_S)
+        return offers if _holders(offers, name) else []
+
+    def _entries(self, offers: Sequence[Offer], name: Reference) -> list[str]:
+        """Return the nodes from which to descend into the image's tree."""
+        ahead = [each.node for each in offers if each.goes_before(self._node_name)]
+        return _holders(offers, name) or ahead
 
     async def _find_parent(
         self, name: Reference, entries: Sequence[str], nodes: Mapping[str, Object]
     ) -> Object | None:
         """Descend from one of the `entries` to a node that accepts another child."""
+        clock = self._seams.clock
+        deadline_s = clock.now() + _DESCENT_S
         candidates = [*entries]
         asked: set[str] = set()
-        while candidates and len(asked) < _PARENT_REQUESTS_MAX:
+        while candidates and len(asked) < _PARENT_REQUESTS_MAX and clock.now() < deadline_s:
             candidate = candidates.pop(0)
             if candidate in asked or candidate not in nodes:
                 continue
@@ -155,10 +195,10 @@ class Peers:
         """Return the parent's offer once it has the image, or None if it fails or stalls."""
         clock = self._seams.clock
         deadline_s = clock.now() + _STALLED_S
-        while offer := await self._ask(parent, transfer.name):
+        while offer := await self._ask(parent, transfer.name, _STALLED_S):
             if transfer.name.digest in offer.blobs:
                 return offer
-            if offer.transfer is None or clock.now() > deadline_s:
+            if offer.transfer is None:
                 return None
             transfer.phase = Phase.WAITING
             # A waiting parent repeats its own parent's progress, and then starts again from zero.
@@ -166,6 +206,8 @@ class Peers:
                 transfer.done_bytes = offer.transfer.done_bytes
                 transfer.total_bytes = offer.transfer.total_bytes
                 deadline_s = clock.now() + _STALLED_S
+            if clock.now() > deadline_s:
+                return None
             await clock.sleep(_POLL_S)
         return None
 
@@ -185,8 +227,10 @@ class Peers:
         others = [node for node in nodes if meta.name(node) != self._node_name]
         return sorted(others, key=lacks_image)
 
-    async def _ask_all(self, nodes: Sequence[Object], name: Reference) -> list[Offer]:
-        responses = await asyncio.gather(*(self._ask(node, name) for node in nodes))
+    async def _ask_all(
+        self, nodes: Sequence[Object], name: Reference, timeout_s: float
+    ) -> list[Offer]:
+        responses = await asyncio.gather(*(self._ask(node, name, timeout_s) for node in nodes))
         return self._shuffled([*filter(None, responses)])
 
     def _shuffled(self, items: Sequence[T]) -> list[T]:
@@ -194,16 +238,14 @@ class Peers:
         return sorted(items, key=lambda _: self._seams.randomness.random())
 
     async def _request(self, node: Object, target: str) -> tuple[int, bytes]:
-        async with (
-            asyncio.timeout(_RESPONSE_S),
-            http.request(self._seams.network, self._endpoint(node), target, {}) as response,
-        ):
+        async with http.request(self._seams.network, self._endpoint(node), target, {}) as response:
             return response.status, await response.body(_RESPONSE_BYTES_MAX)
 
     async def _ask_to_adopt(self, node: Object, name: Reference) -> Adoption:
         target = f"{PREFIX}/v2/{name.name}/children/{name.digest}?node={self._node_name}"
         try:
-            status, body = await self._request(node, target)
+            async with asyncio.timeout(_STALLED_S):
+                status, body = await self._request(node, target)
             if status == 404:  # Release 0.4 has no such route, and serves any number of nodes.
                 return Adoption(True)
             return Adoption(**json.loads(body))
@@ -211,10 +253,11 @@ class Peers:
             log.info("failed to ask node %s for image %s: %r", meta.name(node), name, error)
             return Adoption(False)
 
-    async def _ask(self, node: Object, name: Reference) -> Offer | None:
+    async def _ask(self, node: Object, name: Reference, timeout_s: float) -> Offer | None:
         try:
             target = f"{PREFIX}/v2/{name.name}/offers/{name.digest}"
-            _, body = await self._request(node, target)
+            async with asyncio.timeout(timeout_s):
+                _, body = await self._request(node, target)
             offer = json.loads(body)
             transfer = None
             if state := offer["transfer"]:
@@ -229,4 +272,10 @@ class Peers:
     def _endpoint(self, node: Object) -> Endpoint:
         addresses = {each["type"]: each["address"] for each in node["status"]["addresses"][::-1]}
         port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]
-        return Endpoint(addresses["InternalIP"], port, path=PREFIX, identity=self._identity)
+        return Endpoint(
+            addresses["InternalIP"],
+            port,
+            path=PREFIX,
+            identity=self._identity,
+            connect_timeout_s=_STALLED_S,
+        )
