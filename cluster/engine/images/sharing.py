@@ -23,10 +23,13 @@ class Offer:
         """Whether the peer needs the image too, and has not chosen its source yet."""
         return self.transfer is not None and self.transfer.phase is Phase.ASKING
 
+    @property
+    def is_downloading(self) -> bool:
+        return self.transfer is not None and self.transfer.phase is Phase.DOWNLOADING
+
     def goes_before(self, node: str) -> bool:
         """Whether `node` should wait for this peer. Of two that start together, one waits."""
-        phase = self.transfer.phase if self.transfer else None
-        return phase is Phase.DOWNLOADING or (phase is Phase.ASKING and self.node < node)
+        return self.is_downloading or (self.is_undecided and self.node < node)
 
 
 class PeerFinder(Protocol):

@@ -139,11 +139,11 @@ class Peers:
         return offers
 
     async def _survey(self, name: Reference, nodes: Sequence[Object]) -> list[Offer]:
-        """Collect offers until it is known whether another node will download the image."""
+        """Collect offers, and wait briefly for peers that have not chosen their source yet."""
         clock = self._seams.clock
         offers = await self._ask_all(nodes[:_AT_ONCE], name, _SURVEY_S)
         deadline_s = clock.now() + _SURVEY_S
-        # A node that should wait for this node may have asked before this pull began.
+        # A peer that asked before this pull began did not see it, and may start its own download.
         while not self._entries(offers, name) and clock.now() < deadline_s:
             undecided = {each.node for each in offers if each.is_undecided}
             if not undecided:
@@ -155,17 +155,20 @@ class Peers:
         return offers
 
     async def _find_holders(self, name: Reference, nodes: Sequence[Object]) -> list[Offer]:
-        """Return the offers of the first group of nodes that has the image, or an empty list."""
-        responded: set[str] = set()
+        """Return the offers of a group of nodes that has the image, or else is downloading it."""
+        responses: list[Offer] = []
         for start in range(0, len(nodes), _AT_ONCE):
             offers = await self._ask_all(nodes[start : start + _AT_ONCE], name, _SURVEY_S)
             if _holders(offers, name):
                 return offers
-            responded.update(each.node for each in offers)
+            responses += offers
         # There is no other source, so a busy node that may have the image is worth waiting for.
+        responded = {each.node for each in responses}
         silent = [node for node in nodes if meta.name(node) not in responded]
         offers = await self._ask_all(silent[:_AT_ONCE], name, _STALLED_S)
-        return offers if _holders(offers, name) else []
+        if _holders(offers, name):
+            return offers
+        return [each for each in (*responses, *offers) if each.is_downloading]
 
     def _entries(self, offers: Sequence[Offer], name: Reference) -> list[str]:
         """Return the nodes from which to descend into the image's tree."""
@@ -238,7 +241,8 @@ class Peers:
         return sorted(items, key=lambda _: self._seams.randomness.random())
 
     async def _request(self, node: Object, target: str) -> tuple[int, bytes]:
-        async with http.request(self._seams.network, self._endpoint(node), target, {}) as response:
+        endpoint = self._endpoint(node, _STALLED_S)
+        async with http.request(self._seams.network, endpoint, target, {}) as response:
             return response.status, await response.body(_RESPONSE_BYTES_MAX)
 
     async def _ask_to_adopt(self, node: Object, name: Reference) -> Adoption:
@@ -263,19 +267,17 @@ class Peers:
             if state := offer["transfer"]:
                 transfer = Transfer(name, Phase(state[0]), int(state[1]), int(state[2]))
             at_peer = replace(name, repository=name.name)
-            client = RepositoryClient(self._seams, self._endpoint(node), at_peer, None, retries=0)
+            # A download waits long for its parent, but not for each further node that may be lost.
+            endpoint = self._endpoint(node, timeout_s)
+            client = RepositoryClient(self._seams, endpoint, at_peer, None, retries=0)
             return Offer(meta.name(node), client, frozenset(offer["blobs"]), transfer)
         except _FAILURES as error:
             log.info("failed to ask node %s for image %s: %r", meta.name(node), name, error)
             return None
 
-    def _endpoint(self, node: Object) -> Endpoint:
+    def _endpoint(self, node: Object, timeout_s: float) -> Endpoint:
+        """Return a node's address. Opening a connection may take at least `timeout_s`."""
         addresses = {each["type"]: each["address"] for each in node["status"]["addresses"][::-1]}
         port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]
-        return Endpoint(
-            addresses["InternalIP"],
-            port,
-            path=PREFIX,
-            identity=self._identity,
-            connect_timeout_s=_STALLED_S,
-        )
+        endpoint = Endpoint(addresses["InternalIP"], port, path=PREFIX, identity=self._identity)
+        return replace(endpoint, connect_timeout_s=max(timeout_s, endpoint.connect_timeout_s))

@@ -18,6 +18,7 @@ from random_cases import first_seed
 from actors.seams import system_seams
 from actors.simulation.loop import VirtualLoop
 from cluster.engine.images import http
+from cluster.engine.images.sharing import Offer
 from cluster.engine.images.transfers import Phase, Transfer, Transfers
 from cluster.kubelet.images.peer_server import USER, PeerServer
 from cluster.kubelet.images.peers import Peers
@@ -88,7 +89,9 @@ class Node(Peers):
                 transfer.done_bytes = second
                 await asyncio.sleep(1)
             self.has_image = True
-        return next((name for name in holders if not self._all[name].is_down), REGISTRY)
+        sources = [self._all[name] for name in holders]
+        reachable = [each for each in sources if not each.is_down and each.delay_s < NEVER_S]
+        return reachable[0]._node_name if reachable else REGISTRY
 
 
 def create_nodes(count: int) -> list[Node]:
@@ -247,6 +250,32 @@ def test_the_descendants_of_a_silent_node_find_other_parents() -> None:
     assert REGISTRY not in uploads
     assert max(uploads.values()) == CHILDREN_MAX
     assert max(node.waited_s for node in others) < 10 * COPY_S
+
+
+def test_a_node_that_loses_the_only_holder_waits_for_another_download() -> None:
+    holder, downloader, late = create_nodes(3)
+    holder.has_image = True
+
+    async def pull_both() -> list[Offer]:
+        download = asyncio.create_task(downloader.pull(has_registry=False))
+        await asyncio.sleep(5)
+        # The holder adopts the late node, and fails before it responds to the next request.
+        holder.delay_s = 1
+        asyncio.get_running_loop().call_later(1.5, setattr, holder, "is_down", True)
+        offers = await late.search(Transfer(IMAGE, Phase.ASKING))
+        await download
+        return offers
+
+    with asyncio.Runner(loop_factory=InlineLoop) as runner:
+        offers = runner.run(pull_both())
+    assert [each.node for each in offers if IMAGE.digest in each.blobs] == ["node-001"]
+
+
+def test_a_pull_stops_waiting_for_a_peer_that_never_chooses_its_source() -> None:
+    first, stuck = create_nodes(2)
+    with stuck._transfers.track(Transfer(IMAGE, Phase.ASKING)):
+        assert count_uploads([first], has_registry=True) == {REGISTRY: 1}
+    assert 5 < first.waited_s < 7
 
 
 def test_few_nodes_replace_a_silent_node_that_was_downloading_from_the_registry() -> None:
