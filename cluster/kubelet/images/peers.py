@@ -155,7 +155,7 @@ class Peers:
         return offers
 
     async def _find_holders(self, name: Reference, nodes: Sequence[Object]) -> list[Offer]:
-        """Return the offers of a group of nodes that has the image, or else is downloading it."""
+        """Return the offers of the first group that has the image, or else of all downloaders."""
         responses: list[Offer] = []
         for start in range(0, len(nodes), _AT_ONCE):
             offers = await self._ask_all(nodes[start : start + _AT_ONCE], name, _SURVEY_S)
@@ -267,7 +267,7 @@ class Peers:
             if state := offer["transfer"]:
                 transfer = Transfer(name, Phase(state[0]), int(state[1]), int(state[2]))
             at_peer = replace(name, repository=name.name)
-            # A download waits long for its parent, but not for each further node that may be lost.
+            # The download gives a busy node as much time to connect as this request did.
             endpoint = self._endpoint(node, timeout_s)
             client = RepositoryClient(self._seams, endpoint, at_peer, None, retries=0)
             return Offer(meta.name(node), client, frozenset(offer["blobs"]), transfer)
@@ -276,7 +276,7 @@ class Peers:
             return None
 
     def _endpoint(self, node: Object, timeout_s: float) -> Endpoint:
-        """Return a node's address. Opening a connection may take at least `timeout_s`."""
+        """Return a node's endpoint, with a connection timeout of at least `timeout_s`."""
         addresses = {each["type"]: each["address"] for each in node["status"]["addresses"][::-1]}
         port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]
         endpoint = Endpoint(addresses["InternalIP"], port, path=PREFIX, identity=self._identity)
