@@ -48,6 +48,8 @@ _MORE_TESTS = (
     # Concurrent experiments fill a small host. Next to other tests, they become Undecided.
     "tests/behaviour/hosts/test_database_examples.py",
     "tests/behaviour/cluster/test_workload_matrix.py",
+    # Twenty emulated hosts leave no CPU time for other tests, whose requests then time out.
+    "tests/behaviour/hosts/test_many_hosts.py",
     "tests/behaviour/hosts/test_[a-e]*.py",
     "tests/behaviour/hosts/test_[f-m]*.py",
     "tests/behaviour/hosts/test_[n-z]*.py",
