@@ -74,33 +74,42 @@ def test_clients_work_while_the_host_of_the_first_api_server_and_ray_head_is_dow
         first.raykube("down")
 
 
-FAULTS = """
+EXPERIMENT = """
 apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: machines}
 spec:
-  duration: 60s
   load: {pods: 2}
+"""
+POWER_CUT = """
+  duration: 20s
   faults:
   - {action: PowerOff, target: {name: node-1}, after: 5s, for: 1s}
-  - {action: KillRayHead, after: 15s, for: 5s}
-  - {action: KillRaylet, target: {name: node-1}, after: 30s, for: 5s}
+"""
+RAY_FAULTS = """
+  duration: 50s
+  faults:
+  - {action: KillRayHead, after: 5s, for: 5s}
+  - {action: KillRaylet, target: {name: node-1}, after: 35s, for: 5s}
 """
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.needs("ray-disk-storage")
 def test_faults_on_a_remote_host_are_reverted_automatically(tmp_path: Path) -> None:
     file = tmp_path / "faults.yaml"
-    file.write_text(FAULTS, encoding="utf-8")
     with quick(2, keep_head=True) as hosts:
         first = Machine(hosts, f"{hosts.disk}/home")
         first.up("--nodes", "auto")
         there = json.dumps({"spec": {"nodeName": "node-1"}})
         first.kubectl("run", "old", "--image=any", f"--overrides={there}", *SLEEP)
         first.kubectl("wait", "--for=condition=Ready", "pod/old", timeout())
-        result = json.loads(first.raykube("chaos", "run", str(file), "-o", "json"))
-        assert result["verdict"] == "Passed", result
-        assert [fault["problem"] for fault in result["faults"]] == ["", "", ""]
+        # A power cut needs Ray's head and may be slow, so it has an experiment of its own.
+        for faults, count in ((POWER_CUT, 1), (RAY_FAULTS, 2)):
+            file.write_text(EXPERIMENT + faults, encoding="utf-8")
+            result = json.loads(first.raykube("chaos", "run", str(file), "-o", "json"))
+            assert result["verdict"] == "Passed", result
+            assert [fault["problem"] for fault in result["faults"]] == [""] * count
         restarts = "jsonpath={.status.containerStatuses[0].restartCount}"
         # Restarted because of the power failure.
         assert first.kubectl("get", "pod", "old", "-o", restarts) == "1"
