@@ -77,10 +77,7 @@ class Puller:
                 async with self._downloaded(name, ()) as manifest:
                     return await asyncio.to_thread(self._store.name_fetched, manifest, key)
         except _FAILURES as error:
-            remedy = (
-                "the node will retry; if the image is lost, load it again, "
-                "or remove it with `raykube images remove`"
-            )
+            remedy = "if this persists, load it again, or remove it with `raykube images remove`"
             raise PullFailed(
                 f"failed to fetch the loaded image {key} ({error}): {remedy}"
             ) from None
